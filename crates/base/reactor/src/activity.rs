@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Aligned, so that two executors never write to one cache line.
+/// Counters of how one executor spends its time. They are aligned, so that two executors never write to one cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct Activity {
@@ -31,13 +31,14 @@ impl Activity {
         self.sleeps.load(Relaxed)
     }
 
-    /// The processor time of the longest turn in the last one to two minutes.
+    /// The processor time of the longest turn of the event loop in the last one to two minutes.
     pub fn longest_turn(&self) -> Duration {
         Duration::from_nanos(self.longest_turn_ns.load(Relaxed))
     }
 
     pub(crate) fn on_idle_turn(&self, time: Duration) {
-        // An idle turn takes about a microsecond. In a far longer one, the thread has lost its processor.
+        // A turn of the event loop without work takes about a microsecond. If it took far longer, the thread was
+        // descheduled, and that time was not spent polling.
         if time < Duration::from_micros(50) {
             self.polling_ns.store(self.polling_ns.load(Relaxed) + u64::from(time.subsec_nanos()), Relaxed);
         }

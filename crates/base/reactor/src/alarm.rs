@@ -1,7 +1,8 @@
 //! Ends the sleep of an executor, from another thread.
 //!
-//! Another executor posts a completion to the sleeper's ring, along with its own operations. That takes no further
-//! system call, and the sleeper has nothing to arm again. Without a ring on either side, the caller writes to an eventfd.
+//! An executor wakes another one by posting a completion to the sleeper's io_uring (`IORING_OP_MSG_RING`). That message
+//! is submitted with the sender's other operations, so it takes no further system call, and the sleeper has nothing to
+//! arm again. If either side has no ring, the waking thread writes to the sleeper's eventfd instead.
 //!
 //! *Invariants*: if the kernel refuses to post the completion, the eventfd takes its place.
 
@@ -18,12 +19,14 @@ use rustix::event::{EventfdFlags, eventfd};
 
 use crate::ring::IGNORED;
 
-/// The ids of messages begin here, beyond those of all operations.
+/// The lowest io_uring `user_data` of wake-up messages to other rings. The ids of all other operations are below it.
 pub(crate) const FIRST_MESSAGE_ID: u64 = 1 << 63;
 
+/// The handle with which other threads wake one sleeping executor.
 pub(crate) struct Alarm {
     eventfd: File,
-    /// Weak, because wakers outlive their executor, and must not keep its ring open. Empty with epoll.
+    /// The executor's io_uring; empty in epoll mode. The reference is weak, because wakers outlive their executor and
+    /// must not keep its ring open.
     ring: Weak<OwnedFd>,
 }
 
@@ -47,13 +50,14 @@ impl AsRawFd for Alarm {
     }
 }
 
-/// The executors that one ring has woken, by the id of its messages to them. Their descriptors stay open, because only
-/// a message that fails has a completion.
+/// The executors to which one ring has sent wake-up messages, by the id of those messages. Their descriptors are kept
+/// open for good: a message that succeeds has no completion, so the sender never learns when the kernel is done with
+/// it.
 #[derive(Default)]
-pub(crate) struct Recipients(HashMap<u64, (Arc<Alarm>, Arc<OwnedFd>)>);
+pub(crate) struct WakeTargets(HashMap<u64, (Arc<Alarm>, Arc<OwnedFd>)>);
 
-impl Recipients {
-    /// The operation that wakes the executor of `alarm`; `None` if that has no ring.
+impl WakeTargets {
+    /// Builds the ring entry that wakes the executor of `alarm`. Returns `None` if that executor has no ring.
     pub(crate) fn message_to(&mut self, alarm: &Arc<Alarm>) -> Option<squeue::Entry> {
         let id = FIRST_MESSAGE_ID + alarm.as_raw_fd() as u64;
         let (_, ring) = match self.0.entry(id) {
@@ -64,6 +68,7 @@ impl Recipients {
         Some(message.build().flags(squeue::Flags::SKIP_SUCCESS).user_data(id))
     }
 
+    /// The kernel has failed the wake-up message `id`, so this wakes its recipient through the eventfd.
     pub(crate) fn on_refused(&self, id: u64) {
         if let Some((alarm, _)) = self.0.get(&id) {
             alarm.write_eventfd();

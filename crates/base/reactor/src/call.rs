@@ -6,9 +6,10 @@ use std::os::fd::RawFd;
 use io_uring::types::{Fd, FsyncFlags};
 use io_uring::{opcode, squeue};
 
+/// What one asynchronous operation asks of the kernel.
 #[derive(Clone, Copy)]
 pub(crate) enum Call {
-    /// Completes at the next submission.
+    /// A no-op, which completes when the executor next submits its operations.
     Nothing,
     /// Completes when the socket has one of these events of poll(2), or has ended.
     Poll {
@@ -18,10 +19,10 @@ pub(crate) enum Call {
     File(RawFd, FileCall),
 }
 
-/// The `flags` of writes are those of pwritev2(2).
+/// A system call on a file, with its arguments. The `flags` of writes are those of pwritev2(2).
 #[derive(Clone, Copy)]
 pub(crate) enum FileCall {
-    Read { room: *mut u8, bytes: u32, position: u64 },
+    Read { buffer: *mut u8, bytes: u32, position: u64 },
     Write { data: *const u8, bytes: u32, position: u64, flags: i32 },
     WritePieces { pieces: *const libc::iovec, count: u32, position: u64, flags: i32 },
     Flush,
@@ -51,7 +52,9 @@ impl Call {
 impl FileCall {
     fn to_entry(self, file: Fd) -> squeue::Entry {
         match self {
-            FileCall::Read { room, bytes, position } => opcode::Read::new(file, room, bytes).offset(position).build(),
+            FileCall::Read { buffer, bytes, position } => {
+                opcode::Read::new(file, buffer, bytes).offset(position).build()
+            }
             FileCall::Write { data, bytes, position, flags } => {
                 opcode::Write::new(file, data, bytes).offset(position).rw_flags(flags).build()
             }
@@ -64,22 +67,22 @@ impl FileCall {
                 let entry = opcode::Statx::new(file, c"".as_ptr(), status.cast());
                 entry.flags(libc::AT_EMPTY_PATH).mask(libc::STATX_SIZE).build()
             }
-            // A close may free a removed file's blocks, so a worker of the kernel does it.
+            // Closing a deleted file frees its blocks, which is slow, so `ASYNC` leaves the close to a kernel worker.
             FileCall::Close => opcode::Close::new(file).build().flags(squeue::Flags::ASYNC),
         }
     }
 
-    /// Blocks this thread, and returns what a ring would: a count, or a negated errno. Like a ring, it never repeats a
-    /// call: a second flush could hide the failure of the first.
+    /// Makes the blocking system call, and returns its result as io_uring would: a count, or a negated errno. Like
+    /// io_uring, it never retries, because a second flush could hide the failure of the first.
     ///
     /// # Safety
     /// The call's memory must be valid, and `file` must be open.
     pub(crate) unsafe fn make(self, file: RawFd) -> i32 {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees that the call's memory is valid and that `file` is open.
         let result = unsafe {
             match self {
-                FileCall::Read { room, bytes, position } => {
-                    libc::pread(file, room.cast(), bytes as usize, position.cast_signed())
+                FileCall::Read { buffer, bytes, position } => {
+                    libc::pread(file, buffer.cast(), bytes as usize, position.cast_signed())
                 }
                 FileCall::Write { data, bytes, position, flags } => {
                     let piece = libc::iovec { iov_base: data.cast_mut().cast(), iov_len: bytes as usize };

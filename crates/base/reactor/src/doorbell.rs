@@ -56,7 +56,8 @@ impl Doorbell {
         }
     }
 
-    /// Whether the caller must end the executor's sleep. Only one caller is told so for each sleep.
+    /// Clears the executor's `is_asleep` flag, and returns whether it was set. The one caller that gets `true` must
+    /// wake the executor.
     fn take_is_asleep(&self) -> bool {
         fence(SeqCst);
         self.is_asleep.load(Relaxed) && self.is_asleep.swap(false, Relaxed)

@@ -1,7 +1,8 @@
 //! The task that drives the I/O. In each turn it lets the other tasks run until none is runnable, submits their
 //! operations, and blocks the thread until the next event.
 //!
-//! *Invariants*: the driver is always runnable, so the scheduler never sleeps. It blocks only while no other task is.
+//! *Invariants*: the driver is always runnable, so the scheduler never sleeps. The driver blocks the thread only while
+//! no other task is runnable.
 
 use std::time::{Duration, Instant};
 

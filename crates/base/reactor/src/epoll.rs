@@ -15,16 +15,18 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use smallvec::SmallVec;
 
-use crate::Helpers;
+use crate::HelperThreads;
 use crate::alarm::Alarm;
 use crate::call::{Call, FileCall};
 use crate::workers::Workers;
 
-/// The number of events that one system call takes.
+/// The most events that one call of `epoll_wait` returns.
 const EVENTS_MAX: usize = 256;
-/// No descriptor has this number.
-const ALARM: RawFd = -1;
+/// The value that marks events of the alarm's eventfd. Other events carry their socket's descriptor, which is never
+/// negative.
+const ALARM_KEY: RawFd = -1;
 
+/// The I/O backend of an executor without io_uring.
 pub(crate) struct Epoll {
     epoll: OwnedFd,
     alarm: Arc<Alarm>,
@@ -33,22 +35,24 @@ pub(crate) struct Epoll {
     /// The ids and results of operations that are complete.
     completed: Vec<(u64, i32)>,
     events: Vec<Event>,
-    /// Reads have threads of their own, so that consumers of a slow drive cannot delay writes and flushes.
+    /// The threads that read files. They are separate from `writers`, so that consumers of a slow drive cannot delay
+    /// writes and flushes.
     readers: Workers,
     writers: Workers,
 }
 
+/// An operation that waits until a socket has one of `events`.
 struct Waiter {
     id: u64,
     events: EventFlags,
 }
 
 impl Epoll {
-    pub(crate) fn new(helpers: Helpers) -> io::Result<Epoll> {
+    pub(crate) fn new(helpers: HelperThreads) -> io::Result<Epoll> {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let alarm = Alarm::new(Weak::new())?;
         // Each write to the eventfd is an edge, so the eventfd need never be read.
-        epoll::add(&epoll, alarm.eventfd(), data_of(ALARM), EventFlags::IN | EventFlags::ET)?;
+        epoll::add(&epoll, alarm.eventfd(), event_key(ALARM_KEY), EventFlags::IN | EventFlags::ET)?;
         let workers = || Workers::start(helpers.processors, helpers.workers_max(2), alarm.clone());
         Ok(Epoll {
             epoll,
@@ -76,14 +80,15 @@ impl Epoll {
                 self.waiting.entry(socket).or_default().push(Waiter { id, events });
                 self.arm(socket);
             }
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller keeps the call's memory and file valid until its completion.
             Call::File(file, call @ FileCall::Read { .. }) => unsafe { self.readers.begin(id, file, call) },
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller keeps the call's memory and file valid until its completion.
             Call::File(file, call) => unsafe { self.writers.begin(id, file, call) },
         }
     }
 
-    /// A call on a file cannot be cancelled.
+    /// Completes the operation `id` with `ECANCELED` if it waits for a socket. A call on a file cannot be cancelled,
+    /// and runs on.
     pub(crate) fn cancel(&mut self, id: u64, call: Call) {
         if let Call::Poll { socket, .. } = call {
             self.complete(socket, -libc::ECANCELED, |waiter| waiter.id == id);
@@ -93,17 +98,19 @@ impl Epoll {
     /// Waits up to `timeout` for a completion or the alarm.
     pub(crate) fn wait(&self, timeout: Duration) {
         if !timeout.is_zero() && self.completed.is_empty() {
-            // Before Linux 5.11, epoll's own wait counts only whole milliseconds.
+            // This waits with ppoll(2), because the timeout of `epoll_wait` has only whole milliseconds before Linux
+            // 5.11.
             await_readable(&self.epoll, timeout);
         }
     }
 
     /// Passes the id and the result of each completed operation to `complete`.
     pub(crate) fn take_completions(&mut self, mut complete: impl FnMut(u64, i32)) {
-        // All events are taken, so that no timeout overtakes a socket that was ready before it.
+        // Drain all events. Otherwise a socket's timeout could fire although the socket was ready in time.
         while self.take_events() == EVENTS_MAX {}
         self.completed.drain(..).for_each(|(id, result)| complete(id, result));
-        // After the events: a worker that completes later rings the alarm again.
+        // The workers' results are taken after the events, so that a worker that finishes from now on leaves a new
+        // alarm event for the next wait.
         self.readers.take_completions(&mut complete);
         self.writers.take_completions(&mut complete);
     }
@@ -122,14 +129,14 @@ impl Epoll {
         taken.unwrap_or(0)
     }
 
-    /// Asks for the next event that an operation on `socket` waits for.
+    /// Registers `socket` with epoll for one event of the kinds that its waiting operations want.
     fn arm(&mut self, socket: RawFd) {
         let Some(waiters) = self.waiting.get(&socket) else { return };
         let events = waiters.iter().fold(EventFlags::ONESHOT, |all, waiter| all | waiter.events);
         // SAFETY: the futures that wait for the socket borrow it.
         let descriptor = unsafe { BorrowedFd::borrow_raw(socket) };
-        let armed = match epoll::modify(&self.epoll, descriptor, data_of(socket), events) {
-            Err(Errno::NOENT) => epoll::add(&self.epoll, descriptor, data_of(socket), events),
+        let armed = match epoll::modify(&self.epoll, descriptor, event_key(socket), events) {
+            Err(Errno::NOENT) => epoll::add(&self.epoll, descriptor, event_key(socket), events),
             modified => modified,
         };
         if let Err(error) = armed {
@@ -137,17 +144,18 @@ impl Epoll {
         }
     }
 
-    fn complete(&mut self, socket: RawFd, result: i32, is_meant: impl Fn(&Waiter) -> bool) {
+    fn complete(&mut self, socket: RawFd, result: i32, should_complete: impl Fn(&Waiter) -> bool) {
         let Some(waiters) = self.waiting.get_mut(&socket) else { return };
-        self.completed.extend(waiters.iter().filter(|waiter| is_meant(waiter)).map(|waiter| (waiter.id, result)));
-        waiters.retain(|waiter| !is_meant(waiter));
+        self.completed
+            .extend(waiters.iter().filter(|waiter| should_complete(waiter)).map(|waiter| (waiter.id, result)));
+        waiters.retain(|waiter| !should_complete(waiter));
         if waiters.is_empty() {
             self.waiting.remove(&socket);
         }
     }
 }
 
-fn data_of(socket: RawFd) -> EventData {
+fn event_key(socket: RawFd) -> EventData {
     EventData::new_u64(socket as u64)
 }
 

@@ -1,27 +1,29 @@
-//! Where an executor's further threads run, and how many it may have.
+//! The processors and the number of the helper threads that an executor starts besides its own thread.
 
 use crate::Processors;
 
-/// An executor has its own thread, two in its blocking pool, and a worker for files. The fifth is glommio's, or with epoll
-/// a worker for reads.
+/// The fewest threads that one executor needs: its own, two in its blocking pool, one worker for files, and one more.
+/// That last one belongs to glommio, or in epoll mode is the worker for reads.
 pub const THREADS_MIN: usize = 5;
-/// The flushes of a cycle share one commit of the file system only if each has a worker at once.
+/// The most workers for files in one pool. It is high because the flushes of one flush cycle share a commit of the file
+/// system's journal only if they all run at once, each on a worker.
 const WORKERS_MAX: usize = 64;
 
-/// An executor's blocking pool, and its workers for files. They inherit the executor's name.
+/// Settings for an executor's helper threads, which are its blocking pool and its workers for files. These threads
+/// inherit the executor's name.
 #[derive(Clone, Copy)]
-pub struct Helpers {
-    /// `None`: the processors of the executor's thread.
+pub struct HelperThreads {
+    /// The processors on which the helper threads run. `None` means those of the executor's own thread.
     pub processors: Option<Processors>,
-    /// The number of workers that a load may add to [`THREADS_MIN`].
+    /// How many workers the executor may start under load, beyond its [`THREADS_MIN`] threads.
     pub spare_threads: usize,
 }
 
-impl Helpers {
-    pub const UNCONFINED: Helpers = Helpers { processors: None, spare_threads: usize::MAX };
+impl HelperThreads {
+    pub const UNCONFINED: HelperThreads = HelperThreads { processors: None, spare_threads: usize::MAX };
 
-    /// The most workers in each of so many sets, which share the spare threads.
-    pub(crate) fn workers_max(&self, sets: usize) -> usize {
-        (self.spare_threads / sets).saturating_add(1).min(WORKERS_MAX)
+    /// The most workers in one pool, if `pools` pools of workers divide the spare threads among them.
+    pub(crate) fn workers_max(&self, pools: usize) -> usize {
+        (self.spare_threads / pools).saturating_add(1).min(WORKERS_MAX)
     }
 }

@@ -197,7 +197,7 @@ impl Drop for HugePart {
 static ALLOWING: Mutex<Option<usize>> = Mutex::new(None);
 
 /// Turns huge pages off for this process, except for the pools. If they are off already, the pools get none either.
-pub(crate) fn reserve_for_pools() {
+pub(crate) fn disable_outside_pools() {
     let mut allowing = ALLOWING.lock().unwrap_or_else(PoisonError::into_inner);
     if allowing.is_none() && transparent_huge_pages_are_disabled() == Ok(false) {
         *allowing = disable_transparent_huge_pages(true).ok().map(|()| 0);

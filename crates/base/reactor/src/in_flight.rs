@@ -16,14 +16,15 @@ use crate::alarm::Alarm;
 use crate::call::Call;
 use crate::epoll::Epoll;
 use crate::ring::{self, Ring};
-use crate::{Helpers, Mode};
+use crate::{HelperThreads, Mode};
 
+/// The I/O operations that one executor has begun, and whose results no task has taken yet.
 pub(crate) struct InFlight {
     backend: Backend,
-    operations: HashMap<u64, State>,
+    operations: HashMap<u64, OperationState>,
     last_id: u64,
-    /// The number of incomplete calls on files.
-    on_disk: usize,
+    /// The number of operations on files that have not completed.
+    file_calls: usize,
 }
 
 enum Backend {
@@ -31,7 +32,7 @@ enum Backend {
     Epoll(Epoll),
 }
 
-enum State {
+enum OperationState {
     Waiting(Call, Waker),
     Complete(i32),
     /// The future was dropped. The box has the memory and the file that the call may still use.
@@ -39,15 +40,15 @@ enum State {
 }
 
 impl InFlight {
-    pub(crate) fn new(mode: Mode, helpers: Helpers) -> io::Result<InFlight> {
+    pub(crate) fn new(mode: Mode, helpers: HelperThreads) -> io::Result<InFlight> {
         let backend = match mode {
             Mode::IoUring => Backend::Ring(Ring::new(helpers)?),
             Mode::Epoll => Backend::Epoll(Epoll::new(helpers)?),
         };
-        Ok(InFlight { backend, operations: HashMap::new(), last_id: ring::LAST_RESERVED_ID, on_disk: 0 })
+        Ok(InFlight { backend, operations: HashMap::new(), last_id: ring::LAST_RESERVED_ID, file_calls: 0 })
     }
 
-    /// Ends the wait in [`InFlight::submit`].
+    /// Returns the alarm with which other threads end this executor's wait in [`InFlight::submit`].
     pub(crate) fn alarm(&self) -> &Arc<Alarm> {
         match &self.backend {
             Backend::Ring(ring) => ring.alarm(),
@@ -69,9 +70,9 @@ impl InFlight {
     /// The call's memory and file must stay valid until [`InFlight::poll`] is ready, or go to [`InFlight::abandon`].
     pub(crate) unsafe fn begin(&mut self, call: Call) -> u64 {
         self.last_id += 1;
-        self.operations.insert(self.last_id, State::Waiting(call, Waker::noop().clone()));
-        self.on_disk += usize::from(call.uses_disk());
-        // SAFETY: the caller's promise.
+        self.operations.insert(self.last_id, OperationState::Waiting(call, Waker::noop().clone()));
+        self.file_calls += usize::from(call.uses_disk());
+        // SAFETY: the caller keeps the call's memory and file valid until the operation is complete or abandoned.
         unsafe {
             match &mut self.backend {
                 Backend::Ring(ring) => ring.begin(self.last_id, call),
@@ -84,22 +85,23 @@ impl InFlight {
     /// Takes an operation's result: a count, or a negated errno.
     pub(crate) fn poll(&mut self, id: u64, waker: &Waker) -> Poll<i32> {
         match self.operations.get_mut(&id) {
-            Some(State::Waiting(_, known)) => {
+            Some(OperationState::Waiting(_, known)) => {
                 known.clone_from(waker);
                 Poll::Pending
             }
-            Some(&mut State::Complete(result)) => {
+            Some(&mut OperationState::Complete(result)) => {
                 self.operations.remove(&id);
                 Poll::Ready(result)
             }
-            Some(State::Abandoned(..)) | None => unreachable!("operation {id} is polled after its end"),
+            Some(OperationState::Abandoned(..)) | None => unreachable!("operation {id} is polled after its end"),
         }
     }
 
-    /// Cancels an operation if that is still possible.
+    /// Cancels an operation whose future was dropped, if that is still possible. Keeps `owned` alive until the kernel
+    /// has completed the operation.
     pub(crate) fn abandon(&mut self, id: u64, owned: Box<dyn Any>) {
-        if let Some(State::Waiting(call, _)) = self.operations.remove(&id) {
-            self.operations.insert(id, State::Abandoned(call, owned));
+        if let Some(OperationState::Waiting(call, _)) = self.operations.remove(&id) {
+            self.operations.insert(id, OperationState::Abandoned(call, owned));
             match &mut self.backend {
                 Backend::Ring(ring) => ring.cancel(id),
                 Backend::Epoll(epoll) => epoll.cancel(id, call),
@@ -110,7 +112,7 @@ impl InFlight {
     /// Submits the new operations, and waits up to `timeout` for a completion or the alarm.
     pub(crate) fn submit(&mut self, timeout: Duration) {
         match &mut self.backend {
-            Backend::Ring(ring) => ring.submit(timeout, self.on_disk > 0),
+            Backend::Ring(ring) => ring.submit(timeout, self.file_calls > 0),
             Backend::Epoll(epoll) => epoll.wait(timeout),
         }
     }
@@ -119,14 +121,14 @@ impl InFlight {
     pub(crate) fn wake_completed(&mut self) -> bool {
         let mut has_woken = false;
         let complete = |id, result| match self.operations.remove(&id) {
-            Some(State::Waiting(call, waker)) => {
-                self.on_disk -= usize::from(call.uses_disk());
-                self.operations.insert(id, State::Complete(result));
+            Some(OperationState::Waiting(call, waker)) => {
+                self.file_calls -= usize::from(call.uses_disk());
+                self.operations.insert(id, OperationState::Complete(result));
                 waker.wake();
                 has_woken = true;
             }
-            Some(State::Abandoned(call, _)) => self.on_disk -= usize::from(call.uses_disk()),
-            Some(State::Complete(_)) | None => unreachable!("operation {id} completes twice"),
+            Some(OperationState::Abandoned(call, _)) => self.file_calls -= usize::from(call.uses_disk()),
+            Some(OperationState::Complete(_)) | None => unreachable!("operation {id} completes twice"),
         };
         match &mut self.backend {
             Backend::Ring(ring) => ring.take_completions(complete),
@@ -140,7 +142,7 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         // Submits the last cancellations: a pending poll keeps a closed listener's port bound.
         self.submit(Duration::ZERO);
-        let abandoned = self.operations.drain().filter(|(_, state)| matches!(state, State::Abandoned(..)));
+        let abandoned = self.operations.drain().filter(|(_, state)| matches!(state, OperationState::Abandoned(..)));
         abandoned.for_each(std::mem::forget);
     }
 }

@@ -49,7 +49,7 @@ use std::time::{Duration, Instant};
 pub use activity::Activity;
 pub use file::DirectFile;
 pub use futures_lite::future::yield_now;
-pub use helpers::{Helpers, THREADS_MIN};
+pub use helpers::{HelperThreads, THREADS_MIN};
 pub use huge_pages::{HugePart, provide_huge_pages};
 pub use memory::AlignedMemory;
 pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
@@ -76,7 +76,7 @@ struct Reactor {
     pool: pool::Pool,
     /// When the driver last looked for events.
     turn_begun: Instant,
-    turns: turns::Turns,
+    turns: turns::TurnTimer,
 }
 
 thread_local!(static REACTOR: RefCell<Option<Reactor>> = const { RefCell::new(None) });
@@ -95,7 +95,7 @@ impl Reactor {
 /// glommio registers the process for memory barriers. That takes tens of ms on a large machine once there are threads.
 pub fn prepare_process() {
     glommio::early_init();
-    huge_pages::reserve_for_pools();
+    huge_pages::disable_outside_pools();
 }
 
 /// An executor for the thread that creates it.
@@ -106,15 +106,16 @@ pub struct Executor {
 }
 
 impl Executor {
-    pub fn new(mode: Mode, helpers: Helpers) -> io::Result<Executor> {
-        // Our ring comes first, because it has the plain error. glommio blames the kernel's version for every refusal.
+    pub fn new(mode: Mode, helpers: HelperThreads) -> io::Result<Executor> {
+        // Our ring is created before glommio's, because its error names the real cause. glommio blames the kernel's
+        // version for every failure.
         let in_flight = in_flight::InFlight::new(mode, helpers)?;
         let scheduler = scheduler::Scheduler::new(mode)?;
         let pool = pool::Pool::start(helpers.processors)?;
         let listener = doorbell::Listener::new(in_flight.alarm().clone());
         let now = Instant::now();
         let reactor =
-            Reactor { in_flight, timers: Default::default(), pool, turn_begun: now, turns: turns::Turns::new(now) };
+            Reactor { in_flight, timers: Default::default(), pool, turn_begun: now, turns: turns::TurnTimer::new(now) };
         Ok(Executor { scheduler, reactor, listener })
     }
 
@@ -123,7 +124,8 @@ impl Executor {
     pub fn run<T>(self, spin: Duration, main: impl Future<Output = T>) -> T {
         let Executor { scheduler, reactor, listener } = self;
         REACTOR.set(Some(reactor));
-        // Not before the scheduler has returned, because it polls other tasks once more after `main`.
+        // The reactor is dropped only after the scheduler has returned, because the scheduler polls the other tasks
+        // once more after `main` ends.
         let _ends = OnDrop(|| drop(REACTOR.take()));
         let _installed = listener.install();
         scheduler.run(driver::drive(listener, spin), doorbell::relayed(named("the main task", Box::pin(main))))
@@ -132,7 +134,7 @@ impl Executor {
 
 /// Runs `main` on a new executor on this thread, with io_uring if that works. For tests and offline tools.
 pub fn block_on<T>(main: impl Future<Output = T>) -> T {
-    let create = |mode| Executor::new(mode, Helpers::UNCONFINED);
+    let create = |mode| Executor::new(mode, HelperThreads::UNCONFINED);
     let executor = create(Mode::IoUring).or_else(|_| create(Mode::Epoll));
     executor.expect("the process has descriptors and threads for an executor").run(Duration::ZERO, main)
 }

@@ -20,8 +20,8 @@ use crate::{Reactor, sleep};
 
 /// The pause before an operation is submitted again for which the kernel had no worker.
 const NO_WORKER_PAUSE: Duration = Duration::from_millis(2);
-/// An operation that has found no worker for this long says so in the log.
-const NO_WORKER_PATIENCE: Duration = Duration::from_secs(1);
+/// A warning is logged once the kernel has had no worker thread for an operation for this long.
+const NO_WORKER_WARNING_AFTER: Duration = Duration::from_secs(1);
 
 /// Waits until a socket probably has data or a connection to accept, or has ended.
 pub async fn readable(socket: &impl AsRawFd) -> io::Result<()> {
@@ -46,7 +46,7 @@ where
 {
     let mut buffer = Rc::new(buffer);
     let room = &mut Rc::get_mut(&mut buffer).expect("it is new")[from..];
-    let call = FileCall::Read { bytes: length(room), room: room.as_mut_ptr(), position };
+    let call = FileCall::Read { bytes: length(room), buffer: room.as_mut_ptr(), position };
     // SAFETY: the operation has the only reference to the buffer.
     let (read, (_, buffer)) = unsafe { run(file.as_raw_fd(), call, (file.clone(), buffer)) }.await;
     Ok((Rc::into_inner(buffer).expect("it was not shared"), read?))
@@ -130,19 +130,19 @@ where
             (Err(error), back) if error.raw_os_error() == Some(libc::ECANCELED) => owned = back,
             outcome => return outcome,
         }
-        if first_refusal.get_or_insert_with(Instant::now).elapsed() >= NO_WORKER_PATIENCE {
+        if first_refusal.get_or_insert_with(Instant::now).elapsed() >= NO_WORKER_WARNING_AFTER {
             warn_of_missing_worker();
         }
         sleep(NO_WORKER_PAUSE).await;
     }
 }
 
-/// All executors together write at most one line a minute.
+/// Logs that the kernel cannot start a worker for io_uring. All executors together log this at most once a minute.
 fn warn_of_missing_worker() {
-    const QUIET: Duration = Duration::from_secs(60);
+    const WARNING_INTERVAL: Duration = Duration::from_secs(60);
     static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
     let mut last = LAST_WARNING.lock().unwrap_or_else(PoisonError::into_inner);
-    if last.is_none_or(|last| last.elapsed() >= QUIET) {
+    if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
         *last = Some(Instant::now());
         tracing::warn!(
             "reads and writes are waiting, because the kernel cannot start a worker for io_uring; raise the limit on \

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 pub struct Processors(libc::cpu_set_t);
 
 impl Processors {
-    /// Leaves out the numbers that are too large for the C library's set.
+    /// Builds the set of the processors with these numbers. Numbers that are too large for `cpu_set_t` are left out.
     pub fn of(cpus: &[usize]) -> Processors {
         // SAFETY: all zeros are the empty set, and only numbers that fit are added.
         unsafe {
@@ -24,7 +24,8 @@ impl Processors {
         Processors::of_thread(0)
     }
 
-    /// Empty if the machine has too many processors for the set. No thread can be bound to an empty set.
+    /// Returns the processors on which thread `id` may run. The set is empty if the machine has too many processors for
+    /// `cpu_set_t`; binding a thread to an empty set fails.
     fn of_thread(id: libc::pid_t) -> Processors {
         let mut own = Processors::of(&[]);
         // SAFETY: the call writes only to the set, whose size it is told.
@@ -32,7 +33,7 @@ impl Processors {
         own
     }
 
-    /// The threads that this thread starts inherit the set.
+    /// Restricts the calling thread to these processors. Threads that it starts later inherit the restriction.
     pub fn bind_this_thread(&self) -> io::Result<()> {
         // SAFETY: the call only reads the set, whose size it is told.
         match unsafe { libc::sched_setaffinity(0, size_of_val(&self.0), &raw const self.0) } {
@@ -46,8 +47,8 @@ impl Processors {
     }
 }
 
-/// Starts a thread that may run wherever the process's first thread may. A plain thread would inherit the one processor of
-/// a pinned executor that starts it.
+/// Starts a thread that may run on all processors of the process's main thread. A thread that a pinned executor starts
+/// in the ordinary way would inherit that executor's single processor.
 pub fn spawn_unpinned<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,

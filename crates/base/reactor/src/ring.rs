@@ -13,54 +13,57 @@ use std::time::Duration;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, opcode, squeue};
 
-use crate::alarm::{self, Alarm, Recipients};
+use crate::alarm::{self, Alarm, WakeTargets};
 use crate::call::Call;
 use crate::epoll::await_readable;
-use crate::{Helpers, Processors};
+use crate::{HelperThreads, Processors};
 
 /// Sizes of the kernel's queues. Further submissions wait in [`Ring::queued`], and further completions in the kernel.
 const SUBMISSIONS: u32 = 128;
 const COMPLETIONS: u32 = 1024;
-/// The id of the completions that no task waits for: cancellations, and messages from other rings.
+/// The `user_data` of the completions that no task waits for: cancellations, and wake-up messages from other rings.
 pub(crate) const IGNORED: u64 = 0;
-/// The id of the eventfd's read.
-const ALARM: u64 = 1;
-pub(crate) const LAST_RESERVED_ID: u64 = ALARM;
+/// The `user_data` of the read that is always pending on the alarm's eventfd.
+const ALARM_READ: u64 = 1;
+pub(crate) const LAST_RESERVED_ID: u64 = ALARM_READ;
 
 pub(crate) struct Ring {
     uring: IoUring,
     queued: VecDeque<squeue::Entry>,
-    /// A second descriptor of the ring, for the executors that wake this one.
-    address: Arc<OwnedFd>,
+    /// A duplicate of the ring's descriptor, to which other executors send their wake-up messages.
+    shared_fd: Arc<OwnedFd>,
     alarm: Arc<Alarm>,
-    recipients: Recipients,
-    /// Linux 6.15 has added `NO_IOWAIT`.
-    can_wait_idly: bool,
+    wake_targets: WakeTargets,
+    /// Whether the kernel has `IORING_ENTER_NO_IOWAIT` (Linux 6.15), with which a wait on the ring does not count as
+    /// iowait.
+    has_no_iowait_flag: bool,
 }
 
 impl Ring {
-    /// Fails if the kernel lacks a feature, or does not let this process use it.
-    pub(crate) fn new(helpers: Helpers) -> io::Result<Ring> {
+    /// Creates the ring. Fails if the kernel lacks a feature of io_uring that we need, or does not let this process use
+    /// it.
+    pub(crate) fn new(helpers: HelperThreads) -> io::Result<Ring> {
         // With these flags, a completion does not interrupt the core: it is posted at the thread's next system call.
         let mut builder = IoUring::builder();
         builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
         probe(&uring)?;
-        // The kernel's default is four workers for each core.
+        // Limit the kernel's worker threads for this ring. Its default is four for each core.
         uring.submitter().register_iowq_max_workers(&mut [helpers.workers_max(1) as u32, 0])?;
-        // By default, some kernels let the workers leave the process's processors. After a refusal they still run.
+        // By default, some kernels run their workers outside the process's processors, so bind them. A failure is
+        // ignored, because unbound workers still do their job.
         let workers = helpers.processors.unwrap_or_else(Processors::of_this_thread);
         let _refused = uring.submitter().register_iowq_aff(workers.as_set());
         // SAFETY: `uring` keeps the descriptor open.
-        let address = Arc::new(unsafe { BorrowedFd::borrow_raw(uring.as_raw_fd()) }.try_clone_to_owned()?);
-        let alarm = Alarm::new(Arc::downgrade(&address))?;
+        let shared_fd = Arc::new(unsafe { BorrowedFd::borrow_raw(uring.as_raw_fd()) }.try_clone_to_owned()?);
+        let alarm = Alarm::new(Arc::downgrade(&shared_fd))?;
         Ok(Ring {
-            can_wait_idly: uring.params().is_feature_no_iowait(),
+            has_no_iowait_flag: uring.params().is_feature_no_iowait(),
             uring,
-            queued: VecDeque::from([read_of(&alarm)]),
-            address,
+            queued: VecDeque::from([eventfd_read(&alarm)]),
+            shared_fd,
             alarm,
-            recipients: Recipients::default(),
+            wake_targets: WakeTargets::default(),
         })
     }
 
@@ -68,9 +71,10 @@ impl Ring {
         &self.alarm
     }
 
-    /// Wakes another executor at the next submission, ahead of the operations, which may take long to submit.
+    /// Wakes the executor of `alarm` at the next submission. The message is queued ahead of the I/O operations, which
+    /// may take long to submit.
     pub(crate) fn wake(&mut self, alarm: &Arc<Alarm>) {
-        match self.recipients.message_to(alarm) {
+        match self.wake_targets.message_to(alarm) {
             Some(message) => self.queued.push_front(message),
             None => alarm.write_eventfd(),
         }
@@ -89,7 +93,7 @@ impl Ring {
     /// Submits the queued operations, and waits up to `timeout` for a completion.
     pub(crate) fn submit(&mut self, timeout: Duration, awaits_disk: bool) {
         while let Some(entry) = self.queued.front() {
-            // SAFETY: see `begin`.
+            // SAFETY: the caller of `begin` keeps the entry's memory valid until its completion.
             if unsafe { self.uring.submission().push(entry) }.is_ok() {
                 self.queued.pop_front();
             } else if !self.uring.submit().is_ok_and(|taken| taken > 0) {
@@ -100,14 +104,17 @@ impl Ring {
             self.submit_only()
         } else if awaits_disk {
             self.submit_and_wait(timeout, EnterFlags::empty())
-        } else if self.can_wait_idly {
+        } else if self.has_no_iowait_flag {
             self.submit_and_wait(timeout, EnterFlags::NO_IOWAIT)
         } else {
             self.submit_and_poll(timeout)
         };
         if let Err(error) = entered {
-            const PASSING: [i32; 5] = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN, libc::ENOMEM];
-            assert!(error.raw_os_error().is_some_and(|errno| PASSING.contains(&errno)), "io_uring_enter: {error}");
+            const TRANSIENT_ERRORS: [i32; 5] = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN, libc::ENOMEM];
+            assert!(
+                error.raw_os_error().is_some_and(|errno| TRANSIENT_ERRORS.contains(&errno)),
+                "io_uring_enter: {error}"
+            );
         }
     }
 
@@ -127,12 +134,13 @@ impl Ring {
         unsafe { self.uring.submitter().enter(entries, 1, flags.bits(), Some(&arguments)) }.map(drop)
     }
 
-    /// Costs a further system call, but does not count as iowait.
+    /// Submits, and then waits with ppoll(2) on the ring's descriptor. That costs one more system call than waiting in
+    /// `io_uring_enter`, but the wait does not count as iowait.
     fn submit_and_poll(&mut self, timeout: Duration) -> io::Result<()> {
         self.submit_only()?;
         let is_submitted = self.uring.submission().is_empty();
         if is_submitted && self.uring.completion().is_empty() {
-            await_readable(&self.address, timeout);
+            await_readable(&self.shared_fd, timeout);
         }
         Ok(())
     }
@@ -143,12 +151,13 @@ impl Ring {
             for completion in self.uring.completion() {
                 match completion.user_data() {
                     IGNORED => {}
-                    ALARM => self.queued.push_back(read_of(&self.alarm)),
-                    message @ alarm::FIRST_MESSAGE_ID.. => self.recipients.on_refused(message),
+                    ALARM_READ => self.queued.push_back(eventfd_read(&self.alarm)),
+                    message @ alarm::FIRST_MESSAGE_ID.. => self.wake_targets.on_refused(message),
                     id => complete(id, completion.result()),
                 }
             }
-            // The kernel keeps what did not fit into the queue. Timeouts must not overtake that either.
+            // The kernel holds back completions that did not fit into the queue. Fetch those too, or else a timeout
+            // could fire for an operation that was complete in time.
             if !self.uring.submission().cq_overflow() || self.uring.submit().is_err() {
                 return;
             }
@@ -156,10 +165,10 @@ impl Ring {
     }
 }
 
-fn read_of(alarm: &Alarm) -> squeue::Entry {
-    /// Outlives every ring. Only the kernel uses it.
+fn eventfd_read(alarm: &Alarm) -> squeue::Entry {
+    /// The buffer into which the kernel reads the eventfd's counter. It is static so that it outlives every ring.
     static DISCARDED: AtomicU64 = AtomicU64::new(0);
-    opcode::Read::new(Fd(alarm.as_raw_fd()), DISCARDED.as_ptr().cast(), 8).build().user_data(ALARM)
+    opcode::Read::new(Fd(alarm.as_raw_fd()), DISCARDED.as_ptr().cast(), 8).build().user_data(ALARM_READ)
 }
 
 /// Checks that the kernel knows all operations of an executor, and that this process may enter the ring.

@@ -41,7 +41,7 @@ impl Scheduler {
     }
 }
 
-/// Starts a task, and polls it once. It goes on if the returned future is dropped.
+/// Starts a task, and polls it once. The task keeps running if the returned future is dropped.
 pub(crate) fn spawn<T: 'static>(task: impl Future<Output = T> + 'static) -> impl Future<Output = Option<T>> {
     match plain::is_running() {
         false => Either::Left(glommio::spawn_local(task).detach()),

@@ -16,14 +16,14 @@ use super::*;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// The mode that this machine would use, and the one that every machine has.
+/// The modes to test: the one that this machine would choose, and epoll, which works everywhere.
 fn modes() -> [Mode; 2] {
-    let has_ring = Executor::new(Mode::IoUring, Helpers::UNCONFINED).is_ok();
+    let has_ring = Executor::new(Mode::IoUring, HelperThreads::UNCONFINED).is_ok();
     [if has_ring { Mode::IoUring } else { Mode::Epoll }, Mode::Epoll]
 }
 
 fn run<T>(mode: Mode, main: impl Future<Output = T>) -> T {
-    Executor::new(mode, Helpers::UNCONFINED).unwrap().run(Duration::ZERO, main)
+    Executor::new(mode, HelperThreads::UNCONFINED).unwrap().run(Duration::ZERO, main)
 }
 
 /// Pauses that find an executor running, about to sleep, and asleep.
@@ -34,7 +34,8 @@ fn pauses() -> impl Iterator<Item = Duration> {
 #[test]
 fn sockets_and_wakers_wake_an_executor_in_every_state() {
     for mode in modes() {
-        let ((mut peer, socket), (sender, mut receiver)) = (UnixStream::pair().unwrap(), unbounded());
+        let (mut peer, socket) = UnixStream::pair().unwrap();
+        let (sender, mut receiver) = unbounded();
         let (seen, has_seen) = std::sync::mpsc::channel();
         let other = thread::spawn(move || {
             for pause in pauses() {
@@ -64,7 +65,8 @@ fn sockets_and_wakers_wake_an_executor_in_every_state() {
 #[test]
 fn two_executors_that_take_turns_lose_no_wake_up() {
     for mode in modes() {
-        let ((ask, mut asked), (answer, mut answered)) = (unbounded(), unbounded());
+        let (ask, mut asked) = unbounded();
+        let (answer, mut answered) = unbounded();
         let other = thread::spawn(move || {
             run(mode, async {
                 while let Some(number) = asked.next().await {
@@ -90,7 +92,7 @@ fn an_earlier_timer_overtakes_a_later_one_in_every_state() {
                 let mut late = pin!(sleep(Duration::MAX));
                 for pause in pauses() {
                     assert!(poll_once(&mut late).await.is_none());
-                    // The driver sleeps during this, at most until the late timer.
+                    // The driver sleeps while this job runs, with the `late` timer as its timeout.
                     unblock(move || thread::sleep(pause)).await;
                     let begun = Instant::now();
                     sleep(pause).await;
@@ -102,7 +104,8 @@ fn an_earlier_timer_overtakes_a_later_one_in_every_state() {
     }
 }
 
-/// This pins what `let_others_run` assumes about the order of tasks. No event would end a sleep here.
+/// Checks what `let_others_run` assumes about the order in which tasks are polled. If the executor slept here, no event
+/// would wake it, and the test would hang.
 #[test]
 fn an_executor_never_sleeps_with_runnable_tasks() {
     for mode in modes() {
@@ -215,10 +218,12 @@ fn no_timeout_overtakes_sockets_that_were_ready_before_it() {
     for mode in modes() {
         run(mode, async {
             let (mut sender, receiver) = UnixStream::pair().unwrap();
-            // More than the completion queue holds.
-            let (receiver, waiting) = (Rc::new(receiver), Rc::new(Cell::new(3_000)));
+            // There are more waiting operations than the ring's completion queue has entries.
+            let receiver = Rc::new(receiver);
+            let waiting = Rc::new(Cell::new(3_000));
             for _ in 0..waiting.get() {
-                let (receiver, waiting) = (receiver.clone(), waiting.clone());
+                let receiver = receiver.clone();
+                let waiting = waiting.clone();
                 drop(spawn(async move {
                     readable(&*receiver).await.unwrap();
                     waiting.update(|count| count - 1);

@@ -15,17 +15,20 @@ use crate::alarm::Alarm;
 use crate::call::FileCall;
 use crate::{FOREVER, Processors};
 
-/// After this time, a further thread ends as soon as no call waits. Its idle time would not do as a measure: the channel
-/// gives each call to the thread that has waited longest, so a trickle of calls would keep all threads.
-const LIFE: Duration = Duration::from_secs(5);
-/// A worker makes only system calls. The C library also takes the thread's variables from this.
+/// A worker that was added under load ends when it has reached this age and no call is waiting. An idle timeout would
+/// not work: the channel gives each call to the thread that has waited longest, so a trickle of calls would keep all
+/// threads alive.
+const EXTRA_WORKER_LIFETIME: Duration = Duration::from_secs(5);
+/// The stack size of a worker, which is small because a worker only makes system calls. The C library also places the
+/// thread-local variables in it.
 const STACK_BYTES: usize = 256 << 10;
 
+/// A pool of threads that make blocking system calls on files for one executor.
 pub(crate) struct Workers {
     jobs: Sender<Job>,
     /// The id and the result of each job that is done.
     results: Receiver<(u64, i32)>,
-    shared: Arc<Shared>,
+    shared: Arc<WorkerContext>,
     in_flight: usize,
     threads_max: usize,
 }
@@ -36,21 +39,22 @@ struct Job {
     call: FileCall,
 }
 
-struct Shared {
+struct WorkerContext {
     jobs: Receiver<Job>,
     results: Sender<(u64, i32)>,
-    /// The number of threads that will look at `jobs` again.
+    /// The number of worker threads that are alive and will still take jobs.
     threads: AtomicUsize,
     alarm: Arc<Alarm>,
     processors: Option<Processors>,
 }
 
 impl Workers {
-    /// The workers ring `alarm` after each call.
+    /// Starts a pool with one permanent thread. A worker wakes the executor through `alarm` after each call.
     pub(crate) fn start(processors: Option<Processors>, threads_max: usize, alarm: Arc<Alarm>) -> io::Result<Workers> {
         let (jobs, waiting) = unbounded();
         let (done, results) = unbounded();
-        let shared = Arc::new(Shared { jobs: waiting, results: done, threads: AtomicUsize::new(0), alarm, processors });
+        let shared =
+            Arc::new(WorkerContext { jobs: waiting, results: done, threads: AtomicUsize::new(0), alarm, processors });
         let workers = Workers { jobs, results, shared, in_flight: 0, threads_max };
         workers.add_thread(FOREVER)?;
         Ok(workers)
@@ -61,7 +65,7 @@ impl Workers {
     pub(crate) unsafe fn begin(&mut self, id: u64, file: RawFd, call: FileCall) {
         self.jobs.send(Job { id, file, call }).expect("`shared` has the receiver");
         self.in_flight += 1;
-        self.match_backlog();
+        self.add_threads_for_backlog();
     }
 
     pub(crate) fn take_completions(&mut self, mut complete: impl FnMut(u64, i32)) {
@@ -71,15 +75,16 @@ impl Workers {
             complete(id, result);
         }
         if self.in_flight < before {
-            // The limit on tasks may have refused threads when the waiting calls began.
-            self.match_backlog();
+            // Try again to add threads: the system's limit on tasks may have refused them when the waiting calls were
+            // queued.
+            self.add_threads_for_backlog();
         }
     }
 
     /// Starts threads until each unfinished call has one, or the system refuses.
-    fn match_backlog(&self) {
+    fn add_threads_for_backlog(&self) {
         let wanted = || (self.in_flight - self.results.len()).min(self.threads_max);
-        while self.shared.threads.load(SeqCst) < wanted() && self.add_thread(LIFE).is_ok() {}
+        while self.shared.threads.load(SeqCst) < wanted() && self.add_thread(EXTRA_WORKER_LIFETIME).is_ok() {}
     }
 
     fn add_thread(&self, life: Duration) -> io::Result<()> {
@@ -90,7 +95,7 @@ impl Workers {
     }
 }
 
-impl Shared {
+impl WorkerContext {
     fn work(&self, end: Instant) {
         let _runs_anyway = self.processors.as_ref().map(Processors::bind_this_thread);
         while let Some(Job { id, file, call }) = self.next_job(end) {
@@ -101,14 +106,16 @@ impl Shared {
         }
     }
 
-    /// `None`: the calling thread must end.
+    /// Waits for the next job. Returns `None` if the calling worker must end, because `end` has passed or the pool was
+    /// dropped.
     fn next_job(&self, end: Instant) -> Option<Job> {
         match self.jobs.recv_deadline(end) {
             Ok(job) => Some(job),
             Err(RecvTimeoutError::Disconnected) => None,
             Err(RecvTimeoutError::Timeout) => {
                 self.threads.fetch_sub(1, SeqCst);
-                // The executor may just have sent a job, and counted on this thread.
+                // Look once more: the executor may just have sent a job, and started no thread for it because this one
+                // was still counted.
                 self.jobs.try_recv().ok().inspect(|_| _ = self.threads.fetch_add(1, SeqCst))
             }
         }
@@ -125,7 +132,7 @@ mod tests {
     #[test]
     fn a_backlog_gains_threads_up_to_their_limit() {
         let mut workers = Workers::start(None, 4, Alarm::new(Weak::new()).unwrap()).unwrap();
-        // As if the system had refused a thread for each of these calls.
+        // Pretend that ten calls are waiting, for which the system has refused to start threads.
         workers.in_flight = 10;
         workers.shared.results.send((7, 0)).unwrap();
         workers.take_completions(|_, _| {});

@@ -14,7 +14,7 @@ pub(crate) fn read_file(path: &Path) -> Option<String> {
     std::fs::read_to_string(path).ok()
 }
 
-/// The number that follows `name` at the start of a line.
+/// Finds the line of `text` that starts with the word `name`, and parses the number after that word.
 pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(|mut words| (words.next() == Some(name)).then(|| words.next()?.parse().ok())?)
@@ -30,11 +30,13 @@ pub(crate) enum Version {
 pub(crate) fn find(read: ReadFile, controller: &str) -> Vec<(PathBuf, Version)> {
     let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
     let own = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    mounts.lines().filter_map(|mount| under_mount(mount, &own, controller)).flatten().collect()
+    mounts.lines().filter_map(|mount| dirs_under_mount(mount, &own, controller)).flatten().collect()
 }
 
-/// See proc_pid_mountinfo(5) and cgroups(7).
-fn under_mount(mount: &str, own: &str, controller: &str) -> Option<Vec<(PathBuf, Version)>> {
+/// Returns this process's cgroup directory and its ancestors within one mount, or `None` if that is no cgroup mount for
+/// `controller`. `mount` is a line of /proc/self/mountinfo, and `own` is the text of /proc/self/cgroup: see
+/// proc_pid_mountinfo(5) and cgroups(7).
+fn dirs_under_mount(mount: &str, own: &str, controller: &str) -> Option<Vec<(PathBuf, Version)>> {
     let (place, kind) = mount.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
     let root = place.next()?;
@@ -67,17 +69,17 @@ pub struct CpuLimit {
     pub throttled: Duration,
 }
 
-/// The tightest limit on this process, if there is one.
+/// Returns the lowest limit on processor time among the cgroups of this process, if any has one.
 pub fn cpu_limit() -> Option<CpuLimit> {
-    tightest(&read_file)
+    tightest_cpu_limit(&read_file)
 }
 
-fn tightest(read: ReadFile) -> Option<CpuLimit> {
-    let limits = find(read, "cpu").into_iter().filter_map(|(dir, version)| limit_in(read, &dir, version));
+fn tightest_cpu_limit(read: ReadFile) -> Option<CpuLimit> {
+    let limits = find(read, "cpu").into_iter().filter_map(|(dir, version)| cpu_limit_in(read, &dir, version));
     limits.min_by(|one, other| one.processors.total_cmp(&other.processors))
 }
 
-fn limit_in(read: ReadFile, dir: &Path, version: Version) -> Option<CpuLimit> {
+fn cpu_limit_in(read: ReadFile, dir: &Path, version: Version) -> Option<CpuLimit> {
     let file = |name: &str| read(&dir.join(name));
     let limit = match version {
         Version::V1 => format!("{} {}", file("cpu.cfs_quota_us")?, file("cpu.cfs_period_us")?),
@@ -121,7 +123,7 @@ mod tests {
             let read = |path: &Path| files.iter().find(|file| Path::new(file.0) == path).map(|file| file.1.to_owned());
             let throttled = Duration::from_millis(7);
             assert_eq!(
-                tightest(&read),
+                tightest_cpu_limit(&read),
                 Some(CpuLimit { processors: 1.5, periods: 9, throttled_periods: 4, throttled })
             );
         }

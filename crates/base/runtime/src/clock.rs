@@ -24,8 +24,8 @@ pub(super) fn wall_ms() -> i64 {
     (read_ns(ClockId::Realtime) / NS_PER_MS) as i64
 }
 
-/// Reads the wall clock only if its millisecond had ended by `now`.
-pub(super) fn wall_ms_since(now: Monotonic) -> i64 {
+/// Returns the wall clock in ms. It reuses this thread's last reading, unless that millisecond had ended by `now`.
+pub(super) fn cached_wall_ms(now: Monotonic) -> i64 {
     thread_local!(static LAST: Cell<(i64, Monotonic)> = const { Cell::new((0, Monotonic(0))) });
     if now >= LAST.get().1 {
         let wall_ns = read_ns(ClockId::Realtime);
@@ -42,7 +42,7 @@ mod tests {
     fn a_remembered_wall_time_is_never_outdated() {
         let end_ms = wall_ms() + 5;
         while wall_ms() < end_ms {
-            assert!([wall_ms(), wall_ms_since(now()), wall_ms()].is_sorted());
+            assert!([wall_ms(), cached_wall_ms(now()), wall_ms()].is_sorted());
         }
     }
 }

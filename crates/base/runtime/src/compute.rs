@@ -18,13 +18,13 @@ use crate::{Rt, clock};
 
 /// Maximum number of jobs that wait in each queue.
 const JOBS_MAX: usize = 16 << 10;
-/// The threads for libraries count as blocked once they have finished no job for this long.
+/// The threads of [`Rt::call_library`] count as blocked once they have been busy for this long without finishing a job.
 pub const LIBRARY_SILENCE_MAX: Duration = Duration::from_secs(5);
 
 static COMPUTE: Pool = Pool::new("compute");
 static LIBRARY: Pool = Pool::new("library");
 
-/// Whose work it is; the more urgent comes first.
+/// The priority of a job on the compute threads. Jobs for other brokers run before jobs for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
     Peer,
@@ -33,24 +33,25 @@ pub enum Urgency {
 
 /// Why [`Rt::call_library`] has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unserved {
+pub enum LibraryCallError {
     /// Too many jobs wait, or the threads cannot start.
     Busy,
-    /// See [`LIBRARY_SILENCE_MAX`].
+    /// The threads have finished no job for [`LIBRARY_SILENCE_MAX`].
     Blocked,
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
+/// A set of threads with a queue of jobs for each [`Urgency`].
 struct Pool {
     thread_name: &'static str,
-    /// The number of threads that have yet to start; `None` before the first attempt.
-    missing_threads: Mutex<Option<usize>>,
-    work: Mutex<Work>,
+    work: Mutex<PoolState>,
     queued: Condvar,
 }
 
-struct Work {
+struct PoolState {
+    /// The number of threads that have yet to start; `None` before the first attempt.
+    missing_threads: Option<usize>,
     /// The waiting jobs of each urgency, by the number of their arrival.
     queues: [BTreeMap<u64, Job>; 2],
     arrivals: u64,
@@ -60,16 +61,16 @@ struct Work {
     last_progress: Monotonic,
 }
 
-/// A job's place in its queue. Dropping it withdraws the job, unless that has begun.
-struct Place {
+/// The handle of a queued job. Dropping it removes the job from its queue, unless a thread has already taken it.
+struct QueuedJob {
     pool: &'static Pool,
     urgency: Urgency,
     number: u64,
 }
 
-impl Drop for Place {
+impl Drop for QueuedJob {
     fn drop(&mut self) {
-        // The binding lets the job outlive the lock.
+        // The binding makes the job drop after the lock is released.
         let _job = self.pool.work().queues[self.urgency as usize].remove(&self.number);
     }
 }
@@ -77,23 +78,24 @@ impl Drop for Place {
 impl Pool {
     const fn new(thread_name: &'static str) -> Pool {
         let queues = [BTreeMap::new(), BTreeMap::new()];
-        let work = Work { queues, arrivals: 0, free_threads: 0, last_progress: Monotonic(0) };
-        Pool { thread_name, missing_threads: Mutex::new(None), work: Mutex::new(work), queued: Condvar::new() }
+        let work =
+            PoolState { missing_threads: None, queues, arrivals: 0, free_threads: 0, last_progress: Monotonic(0) };
+        Pool { thread_name, work: Mutex::new(work), queued: Condvar::new() }
     }
 
-    fn work(&self) -> MutexGuard<'_, Work> {
+    fn work(&self) -> MutexGuard<'_, PoolState> {
         self.work.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts the threads that do not run yet: one for every eight processors, at least one.
     fn start(&'static self) -> io::Result<()> {
-        let mut missing = self.missing_threads.lock().unwrap_or_else(PoisonError::into_inner);
-        let missing = missing.get_or_insert_with(|| crate::usable_processors().div_ceil(8));
+        let mut state = self.work();
+        let PoolState { missing_threads, free_threads, .. } = &mut *state;
+        let missing = missing_threads.get_or_insert_with(|| crate::usable_processors().div_ceil(8));
         while *missing > 0 {
-            // The lock keeps the new thread from taking a job before it is counted.
-            let mut work = self.work();
+            // The lock is held, so the new thread cannot take a job before it is counted as free.
             reactor::spawn_unpinned(self.thread_name, || self.serve())?;
-            work.free_threads += 1;
+            *free_threads += 1;
             *missing -= 1;
         }
         Ok(())
@@ -120,8 +122,8 @@ impl Pool {
         }
     }
 
-    /// Returns `None` if the queue is full.
-    fn enqueue(&'static self, urgency: Urgency, job: Job) -> Option<Place> {
+    /// Queues a job, and returns its handle. Returns `None` if the queue is full.
+    fn enqueue(&'static self, urgency: Urgency, job: Job) -> Option<QueuedJob> {
         let mut work = self.work();
         if work.queues[urgency as usize].len() >= JOBS_MAX {
             return None;
@@ -134,7 +136,7 @@ impl Pool {
         work.queues[urgency as usize].insert(number, job);
         drop(work);
         self.queued.notify_one();
-        Some(Place { pool: self, urgency, number })
+        Some(QueuedJob { pool: self, urgency, number })
     }
 
     async fn run<T: Send + 'static>(
@@ -144,13 +146,14 @@ impl Pool {
     ) -> Option<T> {
         self.start().ok()?;
         let (sender, outcome) = oneshot::channel();
-        let _place = self.enqueue(urgency, Box::new(move || _ = sender.send(work())))?;
+        let _queued = self.enqueue(urgency, Box::new(move || _ = sender.send(work())))?;
         outcome.await.ok()
     }
 
-    /// A long queue that moves is no silence. The time does not count from the caller's arrival, because an impatient
-    /// client would leave before its end, again and again.
-    async fn until_silent_for(&self, time: Duration) {
+    /// Resolves once the pool has made no progress for `time`. A long queue is fine as long as jobs finish. The time
+    /// counts from the pool's last progress and not from this call: a client with a shorter timeout would otherwise
+    /// leave and retry for ever, and the blockage would never be reported.
+    async fn until_stuck_for(&self, time: Duration) {
         loop {
             let left = time.saturating_sub(clock::now().since(self.work().last_progress));
             if left.is_zero() {
@@ -161,17 +164,19 @@ impl Pool {
     }
 }
 
-/// Call this before the executors start, because their workers may use up the limit on threads.
+/// Starts the threads of [`compute`]. Call this before the executors start, because their workers may use up the limit
+/// on threads.
 pub fn start_compute_threads() -> io::Result<()> {
     COMPUTE.start()
 }
 
-/// As [`start_compute_threads`], for [`Rt::call_library`].
+/// Starts the threads of [`Rt::call_library`]. Like [`start_compute_threads`], this must run before the executors
+/// start.
 pub fn start_library_threads() -> io::Result<()> {
     LIBRARY.start()
 }
 
-/// Runs `work` on one of the threads. Returns `None` if too many jobs wait, or the threads cannot start. Any kind of
+/// Runs `work` on a compute thread. Returns `None` if too many jobs wait, or the threads cannot start. Any kind of
 /// executor may call it.
 pub async fn compute<T: Send + 'static>(urgency: Urgency, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     COMPUTE.run(urgency, work).await
@@ -190,18 +195,19 @@ impl Rt {
         }
     }
 
-    /// As [`Rt::compute`], for a client's call of a library that uses files and their locks.
+    /// Runs a call into a C library that may block on a file or its lock, such as Kerberos, for a client. It uses other
+    /// threads than [`Rt::compute`], and gives up if those are blocked.
     pub async fn call_library<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Unserved> {
+    ) -> Result<T, LibraryCallError> {
         if let Rt::Sim(sim) = self {
             return Ok(sim.unblock(call).await);
         }
-        let served = async { LIBRARY.run(Urgency::Client, call).await.ok_or(Unserved::Busy) };
+        let served = async { LIBRARY.run(Urgency::Client, call).await.ok_or(LibraryCallError::Busy) };
         let blocked = async {
-            LIBRARY.until_silent_for(LIBRARY_SILENCE_MAX).await;
-            Err(Unserved::Blocked)
+            LIBRARY.until_stuck_for(LIBRARY_SILENCE_MAX).await;
+            Err(LibraryCallError::Blocked)
         };
         or(served, blocked).await
     }

@@ -12,19 +12,21 @@ pub enum IoUringUse {
     Off,
 }
 
+/// Why the executors run without io_uring, and what the operator can do about it.
 #[derive(Clone, Debug)]
 pub struct NoIoUring {
-    /// A clause that can follow "because".
+    /// The reason, worded as a clause that can follow "because".
     pub cause: String,
-    /// An instruction. Text between backticks is a command or a setting.
+    /// What the operator should do, as a sentence. Text between backticks is a command or a setting.
     pub remedy: &'static str,
-    /// The limit of locked memory suits these executors, but other processes of the user hold too much of it.
+    /// Whether the limit of locked memory would suffice for these executors, but other processes of the user hold too
+    /// much of it.
     pub is_crowded_out: bool,
 }
 
-/// What may explain the kernel's refusal.
-pub(super) struct Circumstances {
-    /// `kernel.io_uring_disabled`.
+/// The facts about this process and its system that may explain why the kernel refuses io_uring.
+pub(super) struct ProcessRestrictions {
+    /// The value of the sysctl `kernel.io_uring_disabled`.
     disabled: u8,
     is_root: bool,
     has_seccomp_filter: bool,
@@ -34,18 +36,18 @@ pub(super) struct Circumstances {
 
 /// The locked memory for the rings of `executors` executors, with a margin. Kernels before 6.14 need less.
 pub fn memlock_bytes_needed(executors: usize) -> u64 {
-    /// glommio refuses a lower limit.
+    /// glommio refuses to start if the limit of locked memory is below this.
     const MIN: u64 = 512 << 10;
     // The queues of an executor's four rings take at least a page each.
     let each = (8 * rustix::param::page_size() as u64).max(64 << 10);
     (executors as u64 * each).max(MIN)
 }
 
-impl Circumstances {
-    pub(super) fn of_this_process(memlock_bytes: u64, executors: usize) -> Circumstances {
+impl ProcessRestrictions {
+    pub(super) fn of_this_process(memlock_bytes: u64, executors: usize) -> ProcessRestrictions {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let is_filter = |line: &str| line.split_whitespace().eq(["Seccomp:", "2"]);
-        Circumstances {
+        ProcessRestrictions {
             disabled: read("/proc/sys/kernel/io_uring_disabled").trim().parse().unwrap_or(0),
             is_root: rustix::process::geteuid().is_root(),
             has_seccomp_filter: read("/proc/self/status").lines().any(is_filter),
@@ -57,8 +59,8 @@ impl Circumstances {
     /// Explains the error with which an executor with io_uring has failed.
     pub(super) fn explain(&self, error: &io::Error) -> NoIoUring {
         // glommio's own checks name the cause only in their text.
-        let says_so = ["MemLockLimit", "os error 12)"].iter().any(|words| error.to_string().contains(words));
-        let lacks_memory = error.kind() == io::ErrorKind::OutOfMemory || says_so;
+        let text_names_memory = ["MemLockLimit", "os error 12)"].iter().any(|words| error.to_string().contains(words));
+        let lacks_memory = error.kind() == io::ErrorKind::OutOfMemory || text_names_memory;
         let is_forbidden = matches!(error.raw_os_error(), Some(libc::EPERM | libc::EACCES | libc::ENOSYS));
         if lacks_memory && self.memlock_bytes != u64::MAX {
             self.explain_locked_memory()
@@ -108,7 +110,7 @@ impl NoIoUring {
         NoIoUring { cause, remedy, is_crowded_out: false }
     }
 
-    /// Says what this means for `broker`, which is the sentence's subject.
+    /// Returns the sentence that a broker runs without io_uring, and why. `broker` is the sentence's subject.
     pub fn describe(&self, broker: &str) -> String {
         format!("{broker} runs in the slower mode without io_uring, because {}", self.cause)
     }
@@ -125,13 +127,18 @@ impl NoIoUring {
 mod tests {
     use super::*;
 
-    const PLAIN: Circumstances =
-        Circumstances { disabled: 0, is_root: false, has_seccomp_filter: false, memlock_bytes: 8 << 20, executors: 9 };
+    const PLAIN: ProcessRestrictions = ProcessRestrictions {
+        disabled: 0,
+        is_root: false,
+        has_seccomp_filter: false,
+        memlock_bytes: 8 << 20,
+        executors: 9,
+    };
 
     #[test]
     fn a_refusal_is_traced_to_its_cause() {
-        let filtered = |disabled, is_root| Circumstances { disabled, is_root, has_seccomp_filter: true, ..PLAIN };
-        for (circumstances, errno, remedy) in [
+        let filtered = |disabled, is_root| ProcessRestrictions { disabled, is_root, has_seccomp_filter: true, ..PLAIN };
+        for (restrictions, errno, remedy) in [
             (filtered(2, true), libc::EPERM, "sysctl"),
             (filtered(1, false), libc::EPERM, "sysctl"),
             (filtered(1, true), libc::EPERM, "SystemCallFilter"),
@@ -140,16 +147,17 @@ mod tests {
             (filtered(0, false), libc::EMFILE, "open files"),
             (PLAIN, libc::EACCES, "SELinux"),
             (PLAIN, libc::ENOMEM, "LimitMEMLOCK"),
-            (Circumstances { memlock_bytes: u64::MAX, ..PLAIN }, libc::ENOMEM, "limits of open files, memory"),
+            (ProcessRestrictions { memlock_bytes: u64::MAX, ..PLAIN }, libc::ENOMEM, "limits of open files, memory"),
         ] {
-            let explained = circumstances.explain(&io::Error::from_raw_os_error(errno));
+            let explained = restrictions.explain(&io::Error::from_raw_os_error(errno));
             assert!(explained.remedy.contains(remedy), "{errno}: {explained:?}");
         }
     }
 
     #[test]
     fn a_limit_of_locked_memory_is_too_low_or_used_up_by_others() {
-        let low = Circumstances { memlock_bytes: 64 << 10, ..PLAIN }.explain(&io::Error::other("MemLockLimit(1/2)"));
+        let low =
+            ProcessRestrictions { memlock_bytes: 64 << 10, ..PLAIN }.explain(&io::Error::other("MemLockLimit(1/2)"));
         assert!(low.cause.ends_with("may lock 64 KiB") && !low.is_crowded_out, "{low:?}");
         assert!(PLAIN.explain(&io::ErrorKind::OutOfMemory.into()).is_crowded_out);
     }

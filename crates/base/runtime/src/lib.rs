@@ -36,7 +36,9 @@ use uuid::Uuid;
 
 pub use backoff::Backoff;
 pub use cgroup::{CpuLimit, cpu_limit};
-pub use compute::{LIBRARY_SILENCE_MAX, Unserved, Urgency, compute, start_compute_threads, start_library_threads};
+pub use compute::{
+    LIBRARY_SILENCE_MAX, LibraryCallError, Urgency, compute, start_compute_threads, start_library_threads,
+};
 pub use io_uring::{IoUringUse, NoIoUring, memlock_bytes_needed};
 pub use log_limit::{LeftOut, LogLimit};
 pub use pauses::Pauses;
@@ -75,11 +77,12 @@ impl Rt {
         }
     }
 
-    /// The wall clock at `now` or later. For a caller that has just read [`Rt::now`], this saves most readings.
+    /// The wall clock in ms, as it was at `now` or later. A caller that has just read [`Rt::now`] mostly gets a cached
+    /// value, without a second reading of a clock.
     #[inline]
-    pub fn wall_ms_since(&self, now: Monotonic) -> i64 {
+    pub fn cached_wall_ms(&self, now: Monotonic) -> i64 {
         match self {
-            Rt::Ring => clock::wall_ms_since(now),
+            Rt::Ring => clock::cached_wall_ms(now),
             Rt::Sim(sim) => sim.wall_ms(),
         }
     }

@@ -4,7 +4,8 @@
 
 use crate::Rt;
 
-/// Counts the entries of some work. Nested loops share one count.
+/// Counts the iterations of a long loop, and yields to the executor's other tasks now and then. Nested loops share one
+/// `Pauses`.
 pub struct Pauses<'a> {
     rt: &'a Rt,
     entries: u32,
@@ -17,21 +18,22 @@ impl Rt {
 }
 
 impl Pauses<'_> {
-    /// Counts one entry, and yields if the executor's turn is over.
+    /// Counts one iteration. Every few iterations, this yields if the executor's time slice is used up.
     pub async fn count(&mut self) {
-        let entries_per_look = match self.rt {
+        let entries_per_check = match self.rt {
             Rt::Ring => 64,
-            // Simulated requests are small, and must pause too.
+            // Requests in simulations have few entries, and should exercise the pauses too.
             Rt::Sim(_) => 4,
         };
         self.entries += 1;
-        if self.entries == entries_per_look {
+        if self.entries == entries_per_check {
             self.entries = 0;
             self.rt.yield_if_needed().await;
         }
     }
 
-    /// Collects `entries`, and counts each. A filter within `entries` would skip entries without a pause.
+    /// Collects `entries` into a vector, and may yield after each. Do not pass a filtered iterator: the entries that it
+    /// skips are not counted, so it could run long without yielding.
     pub async fn collect<T>(&mut self, entries: impl Iterator<Item = T>) -> Vec<T> {
         let mut collected = Vec::with_capacity(entries.size_hint().0);
         for entry in entries {
@@ -41,7 +43,7 @@ impl Pauses<'_> {
         collected
     }
 
-    /// As [`Vec::retain`], but counts each entry, and returns the removed ones.
+    /// Like [`Vec::retain`], but may yield after each entry, and returns the removed entries.
     pub async fn retain<T>(&mut self, entries: &mut Vec<T>, mut stays: impl FnMut(&T) -> bool) -> Vec<T> {
         let mut removed = Vec::new();
         for entry in std::mem::replace(entries, Vec::with_capacity(entries.len())) {

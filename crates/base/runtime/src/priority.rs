@@ -6,17 +6,20 @@
 
 use rustix::process::{getpid, getpriority_process, setpriority_process};
 
-/// Added to the niceness of the main thread.
+/// How much higher the niceness of a background thread is than that of the main thread.
 const NICENESS: i32 = 5;
-/// Just above the kernel's default, which is at most 3 ms: an executor that never sleeps may wait for a whole slice.
+/// The time slice of a background thread. It must exceed the kernel's default of at most 3 ms, so that executors can
+/// preempt the thread. It exceeds it only slightly, because an executor that never sleeps may have to wait for a whole
+/// slice.
 const SLICE_NS: u64 = 3_200_000;
 
-/// Changes only the calling thread, and the threads that it starts. What the system refuses stays as it is.
+/// Lowers the scheduling priority of the calling thread, and of the threads that it starts. If the system refuses, the
+/// priority stays as it is.
 pub fn give_way_to_executors() {
     let Ok(of_main_thread) = getpriority_process(Some(getpid())) else { return };
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
-        // Such a thread interrupts no executor when it wakes.
+        // A `SCHED_BATCH` thread does not preempt an executor when it wakes.
         sched_policy: libc::SCHED_BATCH as u32,
         sched_flags: 0,
         sched_nice: of_main_thread + NICENESS,
@@ -27,7 +30,7 @@ pub fn give_way_to_executors() {
     };
     // SAFETY: the kernel only reads `attributes`, which states its own size.
     if unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) } != 0 {
-        // The seccomp profiles of earlier releases allow only this call.
+        // Fall back to setpriority(2): the seccomp profiles of earlier releases forbid sched_setattr(2).
         _ = setpriority_process(None, attributes.sched_nice);
     }
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use crate::{LogLimit, clock, process};
 
-/// Each executor names the same work at most once in this time.
+/// Each executor logs a stall by the same piece of work at most once in this interval.
 const INTERVAL: Duration = Duration::from_secs(600);
 
-/// Logs the stalls of the calling executor, which must be a real one.
+/// Makes the calling executor log whenever its tasks run for long without a check for I/O. It must not be a simulated
+/// executor.
 pub fn log_stalls() {
     let lines = LogLimit::new(1, INTERVAL);
     reactor::on_stall(move |turn| {
@@ -20,7 +21,7 @@ pub fn log_stalls() {
             turn.time.as_millis(),
             turn.steps,
             turn.longest_step.as_millis(),
-            // Most names are those of futures' types.
+            // Most names are type names of futures, which end in this noise.
             turn.longest_work.replace("::{{closure}}", ""),
         );
     });

@@ -12,17 +12,18 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use reactor::{Executor, Helpers, Mode, Processors};
+use reactor::{Executor, HelperThreads, Mode, Processors};
 
-use super::io_uring::{Circumstances, IoUringUse, NoIoUring};
+use super::io_uring::{IoUringUse, NoIoUring, ProcessRestrictions};
 use super::process::{self, allowed_cpus};
 use super::task_limit::FreeTasks;
 use super::topology::Topology;
 use super::{Rt, clock};
 
-/// The kernel frees the rings of an ended process in the background, so a restart may briefly lack locked memory.
-const MEMORY_TRIES: u32 = 10;
-const MEMORY_PAUSE: Duration = Duration::from_millis(200);
+/// How often the creation of an executor is tried while locked memory is short. The kernel frees the rings of an ended
+/// process in the background, so a restart may briefly lack that memory.
+const LOCKED_MEMORY_TRIES: u32 = 10;
+const LOCKED_MEMORY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The function that an executor runs. When its future ends, so does the executor.
 pub type Main = Box<dyn FnOnce(Rt) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
@@ -55,7 +56,7 @@ pub enum StartError {
 pub struct Executors {
     /// `None`: the executors use io_uring.
     pub without_io_uring: Option<NoIoUring>,
-    /// By how much the limit on tasks should rise.
+    /// By how many tasks the system's limit (such as `pids.max`) is too low for full speed; zero if it suffices.
     pub tasks_shortfall: usize,
     running: Vec<JoinHandle<()>>,
 }
@@ -91,9 +92,10 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
         tracing::warn!("{why}, so reads and writes wait for each other");
     }
     let topology = Topology::of_this_process();
-    let places = Vec::from_iter(specs.iter().map(|spec| Place::of(spec, options, &topology)));
-    let create = |mode| create_all(&places, Setup { mode, spare_threads: tasks.spare_for_each(places.len(), mode) });
-    let explain = |error| Circumstances::of_this_process(limits.memlock_bytes, specs.len()).explain(&error);
+    let places = Vec::from_iter(specs.iter().map(|spec| ThreadPlacement::of(spec, options, &topology)));
+    let create =
+        |mode| create_all(&places, CommonSettings { mode, spare_threads: tasks.spare_for_each(places.len(), mode) });
+    let explain = |error| ProcessRestrictions::of_this_process(limits.memlock_bytes, specs.len()).explain(&error);
     let with_io_uring = match options.io_uring {
         IoUringUse::Off => Err(NoIoUring::by_setting()),
         IoUringUse::Auto | IoUringUse::Required => create(Mode::IoUring).map_err(explain),
@@ -107,24 +109,24 @@ pub fn start(specs: Vec<ExecutorSpec>, options: &Options) -> Result<Executors, S
     Ok(Executors { without_io_uring, tasks_shortfall, running })
 }
 
-/// What all executors have in common.
+/// The settings that all executors of the process share.
 #[derive(Clone, Copy)]
-struct Setup {
+struct CommonSettings {
     mode: Mode,
     spare_threads: usize,
 }
 
 /// Where an executor and its helper threads run.
 #[derive(Clone, Copy)]
-struct Place {
+struct ThreadPlacement {
     name: &'static str,
     pinned: Option<usize>,
     helpers: Option<Processors>,
     spin: Duration,
 }
 
-impl Place {
-    fn of(spec: &ExecutorSpec, options: &Options, topology: &Topology) -> Place {
+impl ThreadPlacement {
+    fn of(spec: &ExecutorSpec, options: &Options, topology: &Topology) -> ThreadPlacement {
         let name = spec.name.clone().leak();
         let pinned = spec.placement.filter(|cpu| allowed_cpus().contains(cpu));
         if spec.placement != pinned {
@@ -132,23 +134,24 @@ impl Place {
             tracing::warn!(executor = name, ?cpu, "the process may not use this processor: running unpinned");
         }
         let helpers = pinned.map(|cpu| Processors::of(&topology.helpers_of(cpu)));
-        // An executor that polls would delay the helpers on its own processor.
+        // An executor busy-polls only if its helper threads run on other processors, because it would delay them on its
+        // own.
         let is_alone = pinned.is_some_and(|cpu| !topology.helpers_of(cpu).contains(&cpu));
         let spin = if is_alone { options.spin_before_park } else { Duration::ZERO };
-        Place { name, pinned, helpers, spin }
+        ThreadPlacement { name, pinned, helpers, spin }
     }
 
-    /// Makes the calling thread this executor.
-    fn create(&self, Setup { mode, spare_threads }: Setup) -> io::Result<Executor> {
+    /// Pins the calling thread, and creates the executor that will run on it.
+    fn create(&self, CommonSettings { mode, spare_threads }: CommonSettings) -> io::Result<Executor> {
         if let Some(cpu) = self.pinned
             && let Err(error) = Processors::of(&[cpu]).bind_this_thread()
         {
             tracing::warn!(executor = self.name, cpu, %error, "cannot pin: running unpinned");
         }
-        let helpers = Helpers { processors: self.helpers, spare_threads };
-        for _ in 1..MEMORY_TRIES {
+        let helpers = HelperThreads { processors: self.helpers, spare_threads };
+        for _ in 1..LOCKED_MEMORY_TRIES {
             match Executor::new(mode, helpers) {
-                Err(error) if error.kind() == io::ErrorKind::OutOfMemory => thread::sleep(MEMORY_PAUSE),
+                Err(error) if error.kind() == io::ErrorKind::OutOfMemory => thread::sleep(LOCKED_MEMORY_PAUSE),
                 created => return created,
             }
         }
@@ -156,15 +159,19 @@ impl Place {
     }
 }
 
-/// An executor's thread, which waits for its `main`.
-struct Waiting {
+/// A thread that creates an executor, and then waits to be given its `main`.
+struct WaitingExecutor {
     thread: JoinHandle<()>,
     main: mpsc::Sender<Main>,
 }
 
-impl Waiting {
-    /// The thread tells `created` whether it has become an executor.
-    fn begin(place: Place, setup: Setup, created: mpsc::Sender<io::Result<()>>) -> io::Result<Waiting> {
+impl WaitingExecutor {
+    /// Spawns the thread. It reports through `created` whether it could create its executor.
+    fn begin(
+        place: ThreadPlacement,
+        setup: CommonSettings,
+        created: mpsc::Sender<io::Result<()>>,
+    ) -> io::Result<WaitingExecutor> {
         let (main, given) = mpsc::channel::<Main>();
         let run = move || {
             let executor = match place.create(setup) {
@@ -178,7 +185,7 @@ impl Waiting {
                 executor.run(place.spin, async move { main(Rt::Ring).await });
             }
         };
-        Ok(Waiting { thread: thread::Builder::new().name(place.name.to_owned()).spawn(run)?, main })
+        Ok(WaitingExecutor { thread: thread::Builder::new().name(place.name.to_owned()).spawn(run)?, main })
     }
 
     fn run(self, main: Main) -> JoinHandle<()> {
@@ -192,25 +199,30 @@ impl Waiting {
     }
 }
 
-/// After an error, no executor is left: the next attempt may need their descriptors and threads.
-fn create_all(places: &[Place], setup: Setup) -> io::Result<Vec<Waiting>> {
+/// Creates an executor for each of `places`. After an error it ends those that it has created, because an attempt in
+/// another mode may need their descriptors and threads.
+fn create_all(places: &[ThreadPlacement], setup: CommonSettings) -> io::Result<Vec<WaitingExecutor>> {
     let mut waiting = Vec::new();
     // glommio probes the kernel once, with a ring of its own, and keeps the answer. So the first executor must not
     // compete with the others for locked memory.
     let (first, others) = places.split_at(places.len().min(1));
-    match [first, others].into_iter().try_for_each(|places| create_side_by_side(places, setup, &mut waiting)) {
+    match [first, others].into_iter().try_for_each(|places| create_in_parallel(places, setup, &mut waiting)) {
         Ok(()) => Ok(waiting),
         Err(error) => {
-            waiting.into_iter().for_each(Waiting::dismiss);
+            waiting.into_iter().for_each(WaitingExecutor::dismiss);
             Err(error)
         }
     }
 }
 
-fn create_side_by_side(places: &[Place], setup: Setup, waiting: &mut Vec<Waiting>) -> io::Result<()> {
+fn create_in_parallel(
+    places: &[ThreadPlacement],
+    setup: CommonSettings,
+    waiting: &mut Vec<WaitingExecutor>,
+) -> io::Result<()> {
     let (created, outcomes) = mpsc::channel();
     for place in places {
-        waiting.push(Waiting::begin(*place, setup, created.clone())?);
+        waiting.push(WaitingExecutor::begin(*place, setup, created.clone())?);
     }
     drop(created);
     places.iter().try_for_each(|_| outcomes.recv().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked"))))

@@ -1,4 +1,4 @@
-//! Divides the system's limit on tasks among the executors.
+//! Divides the system's limit on tasks (threads and processes, as in `pids.max`) among the executors.
 //!
 //! *Which core*: the main thread, before executors start.
 //! *Why*: an executor without a worker cannot write at all, and workers that take all tasks would stop lookups of names
@@ -12,13 +12,16 @@ use rustix::process::{Resource, getrlimit, getuid};
 
 use crate::cgroup::{self, ReadFile, field, read_file};
 
-/// Workers leave this many tasks to the threads that start later: for drives, DNS, the store and the archive.
-const RESERVE: usize = 48;
-/// With fewer, those threads could not even take turns.
-const RESERVE_MIN: usize = 4;
-const SPARE_WANTED: usize = 8;
-/// Unlike the kernel's workers, each of ours takes four of the process's usual 65,530 memory mappings.
-const OWN_WORKERS_MAX: usize = 8_192;
+/// The executors' workers leave this many threads of the limit unused, for the threads that start later: for drives,
+/// DNS, the object store and the archive.
+const RESERVED_THREADS: usize = 48;
+/// The smallest such reserve of threads with which the broker starts at all.
+const RESERVED_THREADS_MIN: usize = 4;
+/// How many workers each executor should be able to add under load. The broker warns if the limit allows fewer.
+const SPARE_WORKERS_WANTED: usize = 8;
+/// The most workers that all executors together add in epoll mode. Unlike io_uring's kernel workers, each takes four of
+/// the process's usual 65,530 memory mappings.
+const EPOLL_WORKERS_MAX: usize = 8_192;
 
 /// The number of threads that this process may still start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,20 +48,21 @@ impl FreeTasks {
     }
 
     pub(super) fn suffice_for(self, executors: usize) -> bool {
-        self.0 >= executors * THREADS_MIN + RESERVE_MIN
+        self.0 >= executors * THREADS_MIN + RESERVED_THREADS_MIN
     }
 
-    /// By how much the limit should rise, so that each of so many executors can make several calls at once.
+    /// Returns by how much the limit on tasks should rise, so that each of `executors` executors can make several file
+    /// calls at once.
     pub(super) fn shortfall(self, executors: usize) -> usize {
-        (executors * (THREADS_MIN + SPARE_WANTED) + RESERVE).saturating_sub(self.0)
+        (executors * (THREADS_MIN + SPARE_WORKERS_WANTED) + RESERVED_THREADS).saturating_sub(self.0)
     }
 
-    /// The number of workers that each of so many executors may add under load.
+    /// Returns how many workers each of `executors` executors may add under load.
     pub(super) fn spare_for_each(self, executors: usize, mode: Mode) -> usize {
-        let spare = self.0.saturating_sub(executors * THREADS_MIN + RESERVE);
+        let spare = self.0.saturating_sub(executors * THREADS_MIN + RESERVED_THREADS);
         match mode {
             Mode::IoUring => spare / executors.max(1),
-            Mode::Epoll => spare.min(OWN_WORKERS_MAX) / executors.max(1),
+            Mode::Epoll => spare.min(EPOLL_WORKERS_MAX) / executors.max(1),
         }
     }
 }

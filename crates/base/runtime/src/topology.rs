@@ -30,7 +30,7 @@ const SLOW_CPUS: &str = "/sys/devices/cpu_atom/cpus";
 pub struct Topology {
     /// In the order of their first processors.
     cores: Vec<Core>,
-    /// The kernel never moves a thread to or from these processors by itself (`isolcpus=`).
+    /// The isolated processors (`isolcpus=`). The kernel never moves a thread to or from them by itself.
     isolated: Vec<usize>,
 }
 
@@ -116,7 +116,8 @@ impl Topology {
         let near = if node.len() > 1 { node } else { self.cores.iter().flat_map(|core| core.cpus.clone()).collect() };
         let Some(own) = near.iter().position(|other| *other == cpu).filter(|_| near.len() > 1) else { return near };
         match self.isolated.contains(&cpu) {
-            // Given a choice, the helpers of all executors would stay together on the first processor.
+            // The kernel does not balance threads among isolated processors. Given a set of them, the helpers of all
+            // executors would stay on the first, so each executor's helpers get the next processor.
             true => vec![near[(own + 1) % near.len()]],
             false => near.into_iter().filter(|other| *other != cpu).collect(),
         }

@@ -10,7 +10,7 @@ use super::*;
 use crate::FOREVER;
 
 fn ring() -> Ring {
-    Ring::new(Helpers::UNCONFINED).unwrap()
+    Ring::new(HelperThreads::UNCONFINED).unwrap()
 }
 
 #[test]
@@ -18,7 +18,7 @@ fn ring() -> Ring {
 fn every_event_ends_every_kind_of_sleep() {
     for (awaits_disk, is_old_kernel) in [(true, false), (false, false), (false, true)] {
         let mut sleeper = ring();
-        sleeper.can_wait_idly &= !is_old_kernel;
+        sleeper.has_no_iowait_flag &= !is_old_kernel;
         let (mut peer, socket) = UnixStream::pair().unwrap();
         // SAFETY: a poll uses no memory.
         unsafe { sleeper.begin(7, Call::Poll { socket: socket.as_raw_fd(), events: libc::POLLIN }) };

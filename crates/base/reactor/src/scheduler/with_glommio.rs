@@ -13,15 +13,15 @@ use rustix::event::{EventfdFlags, eventfd};
 
 use crate::FOREVER;
 
-/// The least that glommio accepts. It registers this memory with each ring.
+/// The smallest size of I/O buffers that glommio accepts. glommio registers this memory with each of its rings.
 const BUFFER_BYTES: usize = 64 << 10;
 /// With this many entries, each queue of a ring fits into one page.
 const RING_ENTRIES: usize = 32;
 const RINGS: usize = 3;
-/// More than glommio opens for an executor.
+/// An upper bound for the number of descriptors that glommio opens for one executor.
 const DESCRIPTORS_MAX: RawFd = 16;
 
-/// Held while glommio registers buffers: it panics if they vanish before it has finished.
+/// Locked while glommio creates an executor. glommio panics if another thread unregisters its buffers during that time.
 static CREATING: Mutex<()> = Mutex::new(());
 
 pub(super) fn create() -> io::Result<LocalExecutor> {
@@ -29,22 +29,26 @@ pub(super) fn create() -> io::Result<LocalExecutor> {
     // tasks are runnable.
     let builder = LocalExecutorBuilder::new(Placement::Unbound).preempt_timer(FOREVER);
     let lock = || CREATING.lock().unwrap_or_else(PoisonError::into_inner);
-    // glommio keeps its descriptors to itself, but a new descriptor is always the lowest free one.
+    // glommio does not expose the descriptors of its rings. But a new descriptor always gets the lowest free number, so
+    // they lie between the lowest free numbers before and after the creation.
     let creating = lock();
     let first = lowest_free_descriptor()?;
     let tasks = builder.io_memory(BUFFER_BYTES).ring_depth(RING_ENTRIES).make()?;
     let end = lowest_free_descriptor()?;
-    // Before Linux 6.4, each release waits for some milliseconds, so the executors do that side by side.
+    // Unlock before releasing the buffers: before Linux 6.4 each release takes some milliseconds, so executors should
+    // do it in parallel.
     drop(creating);
     if release_buffers(first..end) < RINGS {
-        // Another thread has closed a descriptor meanwhile.
+        // Some rings lie outside the range, because another thread has closed a descriptor meanwhile. Search all
+        // descriptors.
         let _creating = lock();
         release_buffers(0..first.max(end) + DESCRIPTORS_MAX);
     }
     Ok(tasks)
 }
 
-/// Returns the number of `descriptors` that are rings with buffers. Only glommio's rings have any.
+/// Unregisters the buffers of each ring among `descriptors`, and returns how many rings had any. Only glommio's rings
+/// do.
 fn release_buffers(descriptors: Range<RawFd>) -> usize {
     const UNREGISTER_BUFFERS: libc::c_uint = 1;
     // SAFETY: the call takes no memory, and fails for every other descriptor.

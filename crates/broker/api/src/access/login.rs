@@ -19,7 +19,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use model::Monotonic;
-use runtime::{LIBRARY_SILENCE_MAX, Rt, Unserved, Urgency};
+use runtime::{LIBRARY_SILENCE_MAX, LibraryCallError, Rt, Urgency};
 
 use crate::broker::Broker;
 use crate::{Close, Session};
@@ -80,7 +80,7 @@ impl Login {
         self.grant.get().is_some_and(|grant| grant.mechanism == mechanism)
     }
 
-    /// Whether its credentials were found to be wrong. The client learns that only after a delay.
+    /// Whether the client's credentials were found to be wrong. The client itself learns that only after a delay.
     pub(crate) fn was_rejected(&self) -> bool {
         self.was_rejected.get()
     }
@@ -160,7 +160,9 @@ pub(crate) async fn step(
         (broker.security.clone(), session.listener, broker.image(), broker.rt.wall_ms());
     let work = move || (security.step(listener, &mut exchange, &token, &image, now_ms), exchange);
     let (step, exchange) = match mechanism {
-        Mechanism::Gssapi => broker.rt.call_library(work).await.map_err(|why| on_unserved(broker, session, why))?,
+        Mechanism::Gssapi => {
+            broker.rt.call_library(work).await.map_err(|why| on_library_error(broker, session, why))?
+        }
         _ => broker.rt.compute(Urgency::Client, work).await.ok_or(Close::TooManyLogins)?,
     };
     let (user, reason, notice) = match step {
@@ -182,7 +184,8 @@ pub(crate) async fn step(
     login.was_rejected.set(true);
     broker.rt.sleep(broker.config.security.failed_login_delay).await;
     if exchange.has_failed_transiently() {
-        // An error would end Java's application, whereas it connects again after a close.
+        // Close without a response. The Java client treats an authentication error as fatal, but reconnects after a
+        // close.
         return Err(Close::LoginFailed);
     }
     let Some(notice) = notice else { return Ok(Err(INVALID)) };
@@ -190,11 +193,12 @@ pub(crate) async fn step(
     Ok(Ok(Reply { token: notice.to_vec(), lifetime: Duration::ZERO }))
 }
 
-/// The Kerberos library has not checked a token. The connection closes without an error, so that the client tries again.
-fn on_unserved(broker: &Broker, session: &Session, why: Unserved) -> Close {
+/// Returns the reason for closing a connection whose token the Kerberos library was too busy or too blocked to check.
+/// The client gets no error response, so that it tries again.
+fn on_library_error(broker: &Broker, session: &Session, why: LibraryCallError) -> Close {
     match why {
-        Unserved::Busy => Close::TooManyLogins,
-        Unserved::Blocked => {
+        LibraryCallError::Busy => Close::TooManyLogins,
+        LibraryCallError::Blocked => {
             let reason = format!(
                 "GSSAPI: the Kerberos library has not answered for {LIBRARY_SILENCE_MAX:?}; look for a process that \
                  locks the keytab or the replay cache (`lslocks`), or for a file system that hangs"

@@ -231,7 +231,7 @@ impl Followers {
             }
             let appended = match replica.dir.is_at_limit() && self.replicas.may_pause(id) && !batches.is_empty() {
                 true => Err(FollowError::Append(AppendError::NoSpace)),
-                false => replica.log.append_as_follower(&entry.records, self.cx.rt.wall_ms_since(now)),
+                false => replica.log.append_as_follower(&entry.records, self.cx.rt.cached_wall_ms(now)),
             };
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
             if self.cx.config.injected.acknowledge_unflushed {

@@ -130,7 +130,7 @@ impl Replicas {
             received: call.received,
             deadline: call.deadline,
             now: begun,
-            now_ms: self.cx.rt.wall_ms_since(begun),
+            now_ms: self.cx.rt.cached_wall_ms(begun),
             original: None,
         };
         let (key, mut dir) = (self.produces.borrow_mut().insert(pending), None);

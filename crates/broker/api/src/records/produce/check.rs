@@ -39,7 +39,7 @@ impl<'a> Check<'a> {
     pub(super) fn new(context: &'a RequestContext, request: &'a Request, received: Monotonic) -> Check<'a> {
         let (rt, is_v2) = (&context.broker.rt, context.header.version >= ADDS_PARTITIONS_SINCE);
         let transaction = request.transactional_id().map(|id| InTransaction { id: id.into(), is_v2 });
-        let (wall_ms, slice) = (rt.wall_ms_since(received), TimeSlice::new(rt, received));
+        let (wall_ms, slice) = (rt.cached_wall_ms(received), TimeSlice::new(rt, received));
         Check { context, request, wall_ms, slice, transaction, producer: None }
     }
 
