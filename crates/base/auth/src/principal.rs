@@ -53,13 +53,14 @@ impl Rules {
         }
     }
 
-    /// A warning about a rule that may give other user names than its author expects.
+    /// Returns a warning if a rule may give other user names than its author expects.
     pub fn doubt(&self) -> Option<String> {
-        self.doubt_about_meaning().or_else(|| self.doubt_about_anchors())
+        self.warning_about_java_syntax().or_else(|| self.warning_about_anchors())
     }
 
-    /// Such a rule is not refused, because ACLs may rely on what it gives here.
-    fn doubt_about_meaning(&self) -> Option<String> {
+    /// Returns a warning if a rule's pattern means something else here than in Java. Such a rule is not refused,
+    /// because existing ACLs may rely on the names that it gives here.
+    fn warning_about_java_syntax(&self) -> Option<String> {
         self.0.iter().zip(1..).find_map(|(rule, number)| match rule {
             Rule::Replace { foreign_construct: Some(construct), .. } => Some(format!(
                 "ssl.principal.mapping.rules: rule {number} has {construct}, so it may admit other subjects and give \
@@ -69,7 +70,7 @@ impl Rules {
         })
     }
 
-    fn doubt_about_anchors(&self) -> Option<String> {
+    fn warning_about_anchors(&self) -> Option<String> {
         let is_loose = |rule: &Rule| matches!(rule, Rule::Replace { pattern, .. } if !is_anchored(pattern.as_str()));
         let number = self.0.iter().position(is_loose)? + 1;
         Some(format!(

@@ -112,7 +112,8 @@ impl Exchange {
         })
     }
 
-    /// Whether the client's next attempt may succeed with the same credentials.
+    /// Whether the login has failed for a temporary reason, so that the client's next attempt may succeed with the same
+    /// credentials.
     pub fn has_failed_transiently(&self) -> bool {
         self.has_failed_transiently
     }

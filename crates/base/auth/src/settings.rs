@@ -156,12 +156,12 @@ pub struct Sasl {
     pub request_bytes_max: usize,
 }
 
-/// Which tickets GSSAPI accepts.
+/// The settings that decide which Kerberos tickets a GSSAPI listener accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kerberos {
-    /// `None`: the library's default.
+    /// The file with the broker's keys. `None` means the Kerberos library's default keytab.
     pub keytab: Option<File>,
-    /// The first component of the broker's principals.
+    /// The service name, which is the first component of the broker's principals, as in `kafka/host@REALM`.
     pub service: String,
     pub name_rules: String,
 }

@@ -21,7 +21,8 @@ pub struct Ends {
     pub stable: Option<i64>,
     /// The high watermark.
     pub end: i64,
-    /// A count of the bytes that consumers have fetched. `None`: it is unknown, as when followers serve them too.
+    /// A running total of the bytes that consumers have fetched from the partition. `None` if it is unknown, as when
+    /// followers serve consumers too.
     pub sent_bytes: Option<u64>,
 }
 
@@ -72,7 +73,7 @@ impl Next {
 /// A record has become readable between these two times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// 0 if the record was there before the coordinator first looked.
+    /// The record arrived after this time. It is 0 if the record was already there when the coordinator first looked.
     pub after_ms: i64,
     pub by_ms: i64,
 }
@@ -161,7 +162,8 @@ pub struct Lag {
     pub records: Option<i64>,
     /// For how long the oldest of those records has waited.
     pub seconds: Option<Amount>,
-    /// No broker saw that record arrive, so the seconds are only the age that its producer has given it.
+    /// Whether `seconds` comes only from the producer's timestamp in the record, because no broker saw the record
+    /// arrive.
     #[serde(default)]
     pub is_by_timestamp: bool,
     pub note: Option<Note>,

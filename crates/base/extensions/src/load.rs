@@ -19,7 +19,7 @@ pub use counters::{Counters, CpuQuota, Follower, Processors, Shard, Stages, Time
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Question {
-    /// Asks for [`Answer::counters`]. They are cheap enough to ask for each second.
+    /// Whether to include [`Answer::counters`]. They are cheap enough to ask for each second.
     pub counters: bool,
     /// Asks for [`Answer::busiest`].
     pub busiest: Option<Selection>,
@@ -30,6 +30,7 @@ pub struct Question {
 pub struct Answer {
     pub broker: i32,
     pub counters: Option<Counters>,
-    /// Also `None` while the broker has no recent figures: it has only just started, or a shard is blocked.
+    /// The busiest clients, topics and shards. `None` if they were not asked for, or if the broker has no recent
+    /// figures because it has only just started or a shard is blocked.
     pub busiest: Option<Busiest>,
 }

@@ -14,7 +14,7 @@ pub enum Severity {
     /// Clients get errors, or records are lost.
     Critical,
     Warning,
-    /// Expected during planned work, or chosen on purpose.
+    /// The condition is expected during planned work, or the operator has chosen it on purpose.
     Notice,
 }
 

@@ -9,13 +9,13 @@ use std::{env, fs};
 
 use auth::misplaced::shown;
 use auth::principal::kerberos::NameRules;
-use auth::sasl::gssapi::{Accepted, Refused, Tickets};
+use auth::sasl::gssapi::{AcceptedTicket, TicketRefusal, Tickets};
 use auth::settings::Kerberos;
 use rustix::fs::{Access, access};
 use rustix::process::geteuid;
 
 use crate::Error;
-use crate::gss::{Context, Credential, Defaults, Name, Usage};
+use crate::gss::{Context, Credential, CredentialUsage, Defaults, Name};
 
 pub struct Acceptor {
     credential: Credential,
@@ -26,6 +26,8 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
+    /// Loads the broker's keys from the keytab.
+    ///
     /// # Errors
     /// The library is missing, or the keytab has no key of the service. The text ends with a remedy.
     pub fn new(Kerberos { keytab, service, name_rules }: &Kerberos) -> Result<Acceptor, String> {
@@ -52,7 +54,8 @@ impl Acceptor {
         &self.keytab
     }
 
-    /// What will probably keep clients out that reach the broker as `host`. Each text ends with a remedy.
+    /// Returns warnings about what will probably keep clients from logging in if they reach the broker as `host`. Each
+    /// ends with a remedy.
     pub fn doubts(&self, host: &str) -> Vec<String> {
         let Acceptor { service, keytab, .. } = self;
         let mut doubts = Vec::new();
@@ -79,10 +82,10 @@ impl Acceptor {
         doubts
     }
 
-    fn establish(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Error> {
+    fn establish(&self, token: &[u8], offer: &[u8]) -> Result<AcceptedTicket, Error> {
         let mut context = Context::new();
         let (client, proof) = context.accept(&self.credential, token)?;
-        Ok(Accepted {
+        Ok(AcceptedTicket {
             principal: client.to_text()?,
             proof,
             offer: context.sign(offer)?,
@@ -92,15 +95,15 @@ impl Acceptor {
 }
 
 impl Tickets for Acceptor {
-    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Refused> {
-        check_readable(&self.keytab).map_err(|reason| Refused { reason, is_transient: true })?;
+    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<AcceptedTicket, TicketRefusal> {
+        check_readable(&self.keytab).map_err(|reason| TicketRefusal { reason, is_transient: true })?;
         self.establish(token, offer).map_err(|error| {
             let is_transient = error.is_transient();
             let reason = match error.code() {
                 None if !is_transient => format!("the token is malformed, or not one of Kerberos 5 ({error})"),
                 _ => error.to_string(),
             };
-            Refused { reason, is_transient }
+            TicketRefusal { reason, is_transient }
         })
     }
 
@@ -115,10 +118,11 @@ impl Tickets for Acceptor {
 
 fn acquire(keytab: &Path, name: &Name) -> Result<Credential, Error> {
     let store = [(c"keytab", format!("FILE:{}", keytab.display()))];
-    Credential::acquire(Some(name), Usage::Accept, &store)
+    Credential::acquire(Some(name), CredentialUsage::Accept, &store)
 }
 
-/// The library would only say that it finds no key, and would wait for ever on a pipe.
+/// Checks that `keytab` is a regular file that this user can read. The Kerberos library would only report that it finds
+/// no key, and would wait for ever on a pipe.
 pub fn check_readable(keytab: &Path) -> Result<(), String> {
     let opened = fs::metadata(keytab).and_then(|metadata| match metadata.is_file() {
         true => fs::File::open(keytab),

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-/// The library quotes names from a ticket, which any client can make up.
+/// The text of an error is truncated to this length, because the library quotes names from a ticket, which any client
+/// can make up.
 const CHARACTERS_MAX: usize = 400;
 
-/// The library adds this to the error codes of RFC 4120, 7.5.9, and numbers its own after those.
+/// The base of the Kerberos library's error codes. It adds this to the codes of RFC 4120, 7.5.9, and numbers its own
+/// after those.
 const FIRST_CODE: u32 = 0x96c7_3a00;
 pub(crate) const SERVICE_UNKNOWN: u32 = 7;
 const BAD_INTEGRITY: u32 = 31;
@@ -15,38 +17,41 @@ const REPLAY: u32 = 34;
 const NOT_US: u32 = 35;
 const CLOCK_SKEW: u32 = 37;
 const BAD_KEY_VERSION: u32 = 44;
-/// A keytab that is being written gives this too.
+/// The keytab lacks the key. This also happens while the keytab is being rewritten.
 const NO_KEY: u32 = 45;
 const OTHER_OWNER: u32 = 141;
 pub(crate) const KDC_UNREACHABLE: u32 = 156;
 pub(crate) const NO_CACHE: u32 = 195;
 
-/// Its text is fit for a log line.
+/// A failure of Kerberos. Its text is short and has no control characters, so it is safe to log.
 #[derive(Debug)]
 pub struct Error {
     text: String,
-    /// The library's code, or an errno; 0: there is none.
+    /// The GSSAPI minor status, which is a Kerberos error code or an errno. It is 0 if the error has none.
     minor: u32,
+    /// Whether a file, such as the keytab, could not be used.
+    is_about_file: bool,
 }
 
 impl Error {
     pub(crate) fn new(text: &str) -> Error {
         let printable = text.chars().map(|c| if c.is_control() { '?' } else { c });
-        Error { text: printable.take(CHARACTERS_MAX).collect(), minor: 0 }
+        Error { text: printable.take(CHARACTERS_MAX).collect(), minor: 0, is_about_file: false }
     }
 
     pub(crate) fn of_library(text: &str, minor: u32) -> Error {
-        Error { minor, ..Error::new(text) }
+        const ERRNO_MAX: u32 = 4095;
+        Error { minor, is_about_file: (1..=ERRNO_MAX).contains(&minor), ..Error::new(text) }
     }
 
     /// Puts `context` before the library's text.
-    pub(crate) fn within(self, context: &str) -> Error {
-        Error::of_library(&format!("{context}: {}", self.text), self.minor)
+    pub(crate) fn with_context(self, context: &str) -> Error {
+        let text = Error::new(&format!("{context}: {}", self.text)).text;
+        Error { text, ..self }
     }
 
     pub(crate) fn of_unreadable_keytab(text: &str) -> Error {
-        const EIO: u32 = 5;
-        Error::of_library(text, EIO)
+        Error { is_about_file: true, ..Error::new(text) }
     }
 
     pub(crate) fn of_silent_kdc() -> Error {
@@ -56,18 +61,15 @@ impl Error {
         )
     }
 
+    /// The Kerberos error code, comparable with the constants of this module; `None` if the error has none.
     pub(crate) fn code(&self) -> Option<u32> {
         self.minor.checked_sub(FIRST_CODE)
     }
 
-    /// Whether trying again may help. Like Kafka, this counts a replay and a ticket from the near future.
+    /// Whether trying again may help. As in Kafka, a replayed token and a ticket that is not valid yet count as
+    /// temporary.
     pub fn is_transient(&self) -> bool {
-        self.is_of_file() || matches!(self.code(), Some(KDC_UNREACHABLE | NO_KEY | REPLAY | TICKET_NOT_YET_VALID))
-    }
-
-    fn is_of_file(&self) -> bool {
-        const ERRNO_MAX: u32 = 4095;
-        (1..=ERRNO_MAX).contains(&self.minor)
+        self.is_about_file || matches!(self.code(), Some(KDC_UNREACHABLE | NO_KEY | REPLAY | TICKET_NOT_YET_VALID))
     }
 
     fn remedy(&self) -> Option<&'static str> {

@@ -7,7 +7,7 @@ use std::ffi::{CStr, CString, c_int};
 use std::ptr::null_mut;
 
 use crate::Error;
-use crate::library::{Buffer, Handle, Library, Minor, Output, Short, UNUSED};
+use crate::library::{Array32, Buffer, Handle, Library, Minor, Output, UNUSED};
 
 /// The OIDs of the mechanism and of two forms of names (RFC 1964).
 const KERBEROS_5: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
@@ -18,7 +18,8 @@ const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
 const COMPLETE: u32 = 0;
 const CONTINUE_NEEDED: u32 = 1;
 
-/// Makes a call, which must end with the `expected` status.
+/// Calls a function of the GSSAPI library. Any major status other than `expected` becomes an error with the library's
+/// text.
 fn call(expected: u32, function: impl FnOnce(&Library, Minor) -> u32) -> Result<(), Error> {
     const MAJOR: c_int = 1;
     const MINOR: c_int = 2;
@@ -42,14 +43,17 @@ fn call(expected: u32, function: impl FnOnce(&Library, Minor) -> u32) -> Result<
     })
 }
 
-/// As [`call`], for a function that returns bytes.
-fn output(expected: u32, function: impl FnOnce(&Library, Minor, *mut Output) -> u32) -> Result<Vec<u8>, Error> {
+/// Like [`call`], for a function that writes an output buffer. Returns a copy of its bytes.
+fn call_with_output(
+    expected: u32,
+    function: impl FnOnce(&Library, Minor, *mut Output) -> u32,
+) -> Result<Vec<u8>, Error> {
     let mut output = Output::new();
     call(expected, |library, minor| function(library, minor, &raw mut output))?;
     Ok(output.bytes().to_vec())
 }
 
-/// What `krb5.conf` and the environment say.
+/// The default realm and keytab, according to `krb5.conf` and the environment.
 pub(crate) struct Defaults {
     pub(crate) realm: Option<String>,
     pub(crate) keytab: String,
@@ -84,42 +88,43 @@ impl Name {
         Name::import(text, PRINCIPAL_NAME)
     }
 
-    /// The host stays as it is written, and the library finds the realm.
+    /// The principal `SERVICE/HOST`, without any lookup of the host in DNS. The library finds the realm.
     pub(crate) fn of_exact_host(service: &str, host: &str) -> Result<Name, Error> {
         Name::of_principal(&format!("{service}/{}@", host.to_lowercase()))
     }
 
-    /// `SERVICE@HOST`, whose host the library may replace with its name in DNS.
-    /// For an acceptor, `SERVICE` stands for every host in its keytab.
+    /// A host-based service name, `SERVICE@HOST`. The library may replace the host with its canonical name in DNS. For
+    /// an acceptor, `SERVICE` alone stands for every host in its keytab.
     pub(crate) fn of_service(text: &str) -> Result<Name, Error> {
         Name::import(text, SERVICE_NAME)
     }
 
     fn import(text: &str, form: &[u8]) -> Result<Name, Error> {
         let mut name = Name(null_mut());
-        // SAFETY: see the module's invariants.
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
         call(COMPLETE, |library, minor| unsafe {
-            (library.gss_import_name)(minor, &Buffer::of(text.as_bytes()), &Short::of(form), &raw mut name.0)
+            (library.gss_import_name)(minor, &Buffer::of(text.as_bytes()), &Array32::of(form), &raw mut name.0)
         })?;
         Ok(name)
     }
 
     pub(crate) fn to_text(&self) -> Result<String, Error> {
-        // SAFETY: see the module's invariants.
-        let text =
-            output(COMPLETE, |library, minor, text| unsafe { (library.gss_display_name)(minor, self.0, text, UNUSED) });
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        let text = call_with_output(COMPLETE, |library, minor, text| unsafe {
+            (library.gss_display_name)(minor, self.0, text, UNUSED)
+        });
         String::from_utf8(text?).map_err(|_| Error::new("the principal's name is not UTF-8"))
     }
 }
 
 impl Drop for Name {
     fn drop(&mut self) {
-        // SAFETY: see the module's invariants.
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
         let _was_null = call(COMPLETE, |library, minor| unsafe { (library.gss_release_name)(minor, &raw mut self.0) });
     }
 }
 
-pub(crate) enum Usage {
+pub(crate) enum CredentialUsage {
     Initiate = 1,
     Accept = 2,
 }
@@ -132,15 +137,20 @@ unsafe impl Send for Credential {}
 unsafe impl Sync for Credential {}
 
 impl Credential {
-    /// `store` has the keytab or ticket cache to use instead of the default ones.
-    pub(crate) fn acquire(name: Option<&Name>, usage: Usage, store: &[(&CStr, String)]) -> Result<Credential, Error> {
+    /// Acquires the credential of `name`. `store` names a keytab or ticket cache to use instead of the default ones.
+    pub(crate) fn acquire(
+        name: Option<&Name>,
+        usage: CredentialUsage,
+        store: &[(&CStr, String)],
+    ) -> Result<Credential, Error> {
         const UNLIMITED: u32 = u32::MAX;
         let values: Result<Vec<CString>, _> = store.iter().map(|(_, value)| CString::new(value.as_str())).collect();
         let values = values.map_err(|_| Error::new("a path has a zero byte"))?;
         let pairs = Vec::from_iter(store.iter().zip(&values).map(|((key, _), value)| [key.as_ptr(), value.as_ptr()]));
-        let mechanisms = [Short::of(KERBEROS_5)];
+        let mechanisms = [Array32::of(KERBEROS_5)];
         let mut credential = Credential(null_mut());
-        // SAFETY: see the module's invariants. `values` outlives the call.
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        // `values` outlives the call.
         call(COMPLETE, |library, minor| unsafe {
             (library.gss_acquire_cred_from)(
                 minor,
@@ -148,7 +158,7 @@ impl Credential {
                 UNLIMITED,
                 &Buffer::of(&mechanisms),
                 usage as c_int,
-                (!pairs.is_empty()).then_some(&Short::of(&pairs)),
+                (!pairs.is_empty()).then_some(&Array32::of(&pairs)),
                 &raw mut credential.0,
                 UNUSED,
                 UNUSED,
@@ -160,12 +170,12 @@ impl Credential {
 
 impl Drop for Credential {
     fn drop(&mut self) {
-        // SAFETY: see the module's invariants.
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
         let _was_null = call(COMPLETE, |library, minor| unsafe { (library.gss_release_cred)(minor, &raw mut self.0) });
     }
 }
 
-/// The session key and sequence numbers of one login.
+/// A GSSAPI security context: the session key and sequence numbers of one login.
 pub(crate) struct Context(Handle);
 
 impl Context {
@@ -173,11 +183,12 @@ impl Context {
         Context(null_mut())
     }
 
-    /// Returns the client's name, and the acceptor's proof if the client asks for one.
+    /// Checks a client's token. Returns the client's name, and the token that proves the broker's identity if the
+    /// client has asked for one.
     pub(crate) fn accept(&mut self, credential: &Credential, token: &[u8]) -> Result<(Name, Vec<u8>), Error> {
         let mut client = Name(null_mut());
-        // SAFETY: see the module's invariants.
-        let proof = output(COMPLETE, |library, minor, proof| unsafe {
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        let proof = call_with_output(COMPLETE, |library, minor, proof| unsafe {
             (library.gss_accept_sec_context)(
                 minor,
                 &raw mut self.0,
@@ -195,7 +206,8 @@ impl Context {
         Ok((client, proof))
     }
 
-    /// Returns the first token. A second call checks the acceptor's `proof`.
+    /// Runs one step of a client's login. Without `proof`, it returns the token with the ticket. The second call passes
+    /// the broker's `proof` of its identity, and checks it.
     pub(crate) fn initiate(
         &mut self,
         own: &Credential,
@@ -207,14 +219,14 @@ impl Context {
         const INTEGRITY: u32 = 32;
         const DEFAULT_LIFETIME: u32 = 0;
         let expected = if proof.is_some() { COMPLETE } else { CONTINUE_NEEDED };
-        // SAFETY: see the module's invariants.
-        output(expected, |library, minor, token| unsafe {
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        call_with_output(expected, |library, minor, token| unsafe {
             (library.gss_init_sec_context)(
                 minor,
                 own.0,
                 &raw mut self.0,
                 service.0,
-                &Short::of(KERBEROS_5),
+                &Array32::of(KERBEROS_5),
                 MUTUAL | SEQUENCE | INTEGRITY,
                 DEFAULT_LIFETIME,
                 UNUSED,
@@ -227,34 +239,35 @@ impl Context {
         })
     }
 
-    /// Wraps a message without encrypting it.
+    /// Signs a message with `gss_wrap`, without encrypting it.
     pub(crate) fn sign(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        // SAFETY: see the module's invariants.
-        output(COMPLETE, |library, minor, token| unsafe {
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        call_with_output(COMPLETE, |library, minor, token| unsafe {
             (library.gss_wrap)(minor, self.0, 0, 0, &Buffer::of(message), UNUSED, token)
         })
     }
 
-    /// Returns the message that the other side has wrapped.
+    /// Checks the signature of a token from the other side, and returns the message in it.
     pub(crate) fn verify(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
-        // The library may rearrange a token in place.
+        // Pass a copy, because the library may rearrange a token in place.
         let mut token = token.to_vec();
-        // SAFETY: see the module's invariants.
-        output(COMPLETE, |library, minor, message| unsafe {
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        call_with_output(COMPLETE, |library, minor, message| unsafe {
             (library.gss_unwrap)(minor, self.0, &Buffer::writable(&mut token), message, UNUSED, UNUSED)
         })
     }
 
     pub(crate) fn export(mut self) -> Result<Vec<u8>, Error> {
-        // SAFETY: see the module's invariants. The call frees the context, and sets the handle to null.
-        output(COMPLETE, |library, minor, bytes| unsafe {
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        // The call frees the context, and sets the handle to null.
+        call_with_output(COMPLETE, |library, minor, bytes| unsafe {
             (library.gss_export_sec_context)(minor, &raw mut self.0, bytes)
         })
     }
 
     pub(crate) fn import(exported: &[u8]) -> Result<Context, Error> {
         let mut context = Context::new();
-        // SAFETY: see the module's invariants.
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
         call(COMPLETE, |library, minor| unsafe {
             (library.gss_import_sec_context)(minor, &Buffer::of(exported), &raw mut context.0)
         })?;
@@ -264,7 +277,7 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        // SAFETY: see the module's invariants.
+        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
         let _was_null = call(COMPLETE, |library, minor| unsafe {
             (library.gss_delete_sec_context)(minor, &raw mut self.0, UNUSED)
         });

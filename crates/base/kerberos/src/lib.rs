@@ -1,8 +1,8 @@
 //! Kerberos through the system's GSSAPI library: an [`Acceptor`] for the broker, and an [`Initiator`] for our clients.
 //!
-//! *Which core*: no executor, because the library reads files, and an initiator also waits for the KDC.
-//! *Invariants*: the library is loaded at its first use, so the programs build and run without it. No error has a key or
-//! a token.
+//! *Which core*: never an executor, because the library blocks on files, and a client's login also waits for the KDC.
+//! *Invariants*: the library is loaded at its first use, so the programs build and run without it. No error message
+//! contains a key or a token.
 //! *Not here*: the broker's SASL messages, and the rules that turn a principal into a user (`auth`).
 
 mod acceptor;

@@ -10,21 +10,21 @@ use crate::Error;
 
 const FILE: &str = "libgssapi_krb5.so.2";
 
-/// Points to an object that only the library can read.
+/// An opaque pointer to an object of the Kerberos library, such as a name or a credential.
 pub(crate) type Handle = *mut c_void;
-/// Receives the mechanism's own code for an error.
+/// The output parameter for GSSAPI's minor status, which is the Kerberos error code.
 pub(crate) type Minor = *mut u32;
 /// An optional parameter, for which we always pass [`UNUSED`].
 type Unused = *mut c_void;
 pub(crate) const UNUSED: Unused = ptr::null_mut();
 
-/// An array with its length: bytes, or a set of OIDs.
+/// A C array with a `size_t` length, as in `gss_buffer_desc` (bytes) and `gss_OID_set_desc` (OIDs).
 #[repr(C)]
 pub(crate) struct Buffer<T = u8>(usize, *const T);
 
-/// An array with a length of 32 bits: an OID, or the pairs that name a store of credentials.
+/// A C array with a 32-bit length: an OID, or the key-value pairs that name a store of credentials.
 #[repr(C)]
-pub(crate) struct Short<T = u8>(u32, *const T);
+pub(crate) struct Array32<T = u8>(u32, *const T);
 
 impl<T> Buffer<T> {
     pub(crate) fn of(items: &[T]) -> Buffer<T> {
@@ -36,13 +36,13 @@ impl<T> Buffer<T> {
     }
 }
 
-impl<T> Short<T> {
-    pub(crate) fn of(items: &[T]) -> Short<T> {
-        Short(items.len() as u32, items.as_ptr())
+impl<T> Array32<T> {
+    pub(crate) fn of(items: &[T]) -> Array32<T> {
+        Array32(items.len() as u32, items.as_ptr())
     }
 }
 
-/// Bytes that the library has allocated.
+/// An output buffer that the library allocates. Dropping it frees the bytes.
 #[repr(transparent)]
 pub(crate) struct Output(Buffer);
 
@@ -91,16 +91,16 @@ functions! {
         Minor, *mut Handle, Handle, &Buffer, Unused, *mut Handle, Unused, *mut Output, Unused, Unused, Unused
     ) -> u32;
     gss_acquire_cred_from(
-        Minor, Handle, u32, &Buffer<Short>, c_int, Option<&Short<[*const c_char; 2]>>, *mut Handle, Unused, Unused
+        Minor, Handle, u32, &Buffer<Array32>, c_int, Option<&Array32<[*const c_char; 2]>>, *mut Handle, Unused, Unused
     ) -> u32;
     gss_delete_sec_context(Minor, *mut Handle, Unused) -> u32;
     gss_display_name(Minor, Handle, *mut Output, Unused) -> u32;
     gss_display_status(Minor, u32, c_int, Unused, *mut u32, *mut Output) -> u32;
     gss_export_sec_context(Minor, *mut Handle, *mut Output) -> u32;
-    gss_import_name(Minor, &Buffer, &Short, *mut Handle) -> u32;
+    gss_import_name(Minor, &Buffer, &Array32, *mut Handle) -> u32;
     gss_import_sec_context(Minor, &Buffer, *mut Handle) -> u32;
     gss_init_sec_context(
-        Minor, Handle, *mut Handle, Handle, &Short, u32, u32, Unused, &Buffer, Unused, *mut Output, Unused, Unused
+        Minor, Handle, *mut Handle, Handle, &Array32, u32, u32, Unused, &Buffer, Unused, *mut Output, Unused, Unused
     ) -> u32;
     gss_release_buffer(Minor, *mut Output) -> u32;
     gss_release_cred(Minor, *mut Handle) -> u32;

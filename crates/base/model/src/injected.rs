@@ -91,7 +91,7 @@ pub struct InjectedFaults {
     pub take_any_commit: bool,
     /// A fetch session stops reading a partition whose records did not fit into a response.
     pub session_drops_unread: bool,
-    /// New records do not wake a waiting fetch.
+    /// A fetch that waits for records sleeps until its deadline, even if new records arrive.
     pub fetch_oversleeps: bool,
     /// A fetch does not give the memory for its records back.
     pub keep_fetched_memory: bool,
@@ -230,6 +230,7 @@ pub struct ShareFaults {
     pub release_uncounted: bool,
     /// Under `read_committed`, a leader delivers aborted batches.
     pub deliver_aborted: bool,
-    /// A leader that has cut a compressed batch down to the locked records does not send it.
+    /// A leader drops a compressed batch that it has reduced to a share consumer's locked records, instead of sending
+    /// it.
     pub drop_cut_batch: bool,
 }

@@ -21,7 +21,7 @@ pub struct LogLimits {
     pub abort_bytes: usize,
     /// For blocks on their way to and from the store.
     pub tier_bytes: usize,
-    /// For the newest records, before any growth.
+    /// The initial memory for caching the newest records of the logs.
     pub tail_bytes: usize,
 }
 

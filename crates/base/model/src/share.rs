@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{LeaderEpoch, PartitionId};
 
-/// All that is durable of one group in one partition.
+/// The durable state of one share group in one partition: which records are finished, and which were delivered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// Every record below it is finished: accepted, rejected, given up or deleted.
@@ -20,15 +20,16 @@ pub struct Progress {
     pub end_offset: i64,
     /// The records between the two that are not finished, in order and without overlaps. All others there are finished.
     pub unfinished: Vec<Unfinished>,
-    /// Tells which records the offsets mean, so that a leader notices if its log has others there. The latest leader
-    /// epoch comes first. It is empty at the start of an added partition.
+    /// The leader epochs of the log to which the offsets refer, the latest first. With them, a new leader notices if
+    /// its log has other records at those offsets. The list is empty at the start of an added partition.
     pub lineage: Vec<Ancestor>,
 }
 
 /// The most entries of [`Progress::lineage`].
 pub const ANCESTORS_MAX: usize = 8;
 
-/// Below `end_offset`, a progress means the records that the leader of `leader_epoch` had.
+/// An entry of [`Progress::lineage`]: offsets below `end_offset` refer to the log that the leader of `leader_epoch`
+/// had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ancestor {
     pub leader_epoch: LeaderEpoch,
@@ -52,7 +53,7 @@ impl Progress {
         Progress { lineage: vec![Ancestor { leader_epoch, end_offset: offset }], ..Progress::starting_at(offset) }
     }
 
-    /// That of the leader whose log the offsets belong to.
+    /// The epoch of the leader to whose log these offsets refer.
     pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
         self.lineage.first().map(|latest| latest.leader_epoch)
     }
@@ -107,7 +108,7 @@ pub enum ProgressError {
     Fenced,
 }
 
-/// Asks leaders where a group begins in their logs. They keep nothing of this call.
+/// Asks the leaders of partitions at which offsets a share group should begin. The leaders store nothing for this call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindStarts(pub Vec<(PartitionId, StartQuery)>);
 
@@ -115,18 +116,20 @@ pub struct FindStarts(pub Vec<(PartitionId, StartQuery)>);
 pub enum StartQuery {
     /// The partition is new to the group.
     First { first_offset: FirstOffset, reads_committed: bool },
-    /// A reset has its offset, and needs only the lineage.
+    /// An operator resets the group to `offset`, so the leader only adds the leader epochs of its log.
     Reset { offset: i64 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
     Found(Progress),
-    /// The leader decides at the first fetch, because it runs an earlier release or its search by time is slow.
+    /// The leader will choose the start offset at the first fetch, because it runs an earlier release or its search by
+    /// time is slow.
     Deferred,
 }
 
-/// A partition is left out if its leader has not answered, or does not know its end yet.
+/// Where a share group begins in each partition. A partition is left out if its leader has not answered, or does not
+/// know its end offset yet.
 pub type Starts = BTreeMap<PartitionId, Start>;
 
 /// The configs that are in force for a share group.

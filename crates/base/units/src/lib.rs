@@ -6,7 +6,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Each unit with its spellings. The first spelling is the one that is written.
+/// A table of units: each one's factor and its spellings. Output uses the first spelling.
 type Units = &'static [(u64, &'static [&'static str])];
 
 const DAY_MS: u64 = 86_400_000;
@@ -16,12 +16,13 @@ const TIMES: Units = &[
     (60_000, &["min", "m", "mins", "minute", "minutes"]),
     (1000, &["s", "sec", "secs", "second", "seconds"]),
     (1, &["ms", "msec", "millis", "millisecond", "milliseconds"]),
-    // These stand after the unit that divides every number, so they are only read.
+    // Output takes the first unit that divides a number, so these units after `ms` are only parsed, never written.
     (7 * DAY_MS, &["w", "wk", "wks", "week", "weeks"]),
     (365 * DAY_MS, &["y", "year", "years"]),
 ];
 const NS_PER_MS: u64 = 1_000_000;
-/// What an age may have beside [`TIMES`], in nanoseconds and in exactly this case. Months and years are averages.
+/// The units that [`parse_age`] accepts besides [`TIMES`], in nanoseconds. Their spellings are case-sensitive. Months
+/// and years have their average lengths.
 const AGES: Units = &[
     (31_557_600_000 * NS_PER_MS, &["y", "yr", "yrs", "year", "years"]),
     (2_630_016_000 * NS_PER_MS, &["M", "month", "months"]),
@@ -40,17 +41,18 @@ const SIZES: Units = &[
     (1, &["B", "byte", "bytes"]),
 ];
 
-/// What a plain number counts.
+/// The unit of a setting whose value is given as a plain number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unit {
-    /// So many milliseconds.
+    /// A unit of time that has this many milliseconds.
     Time(u64),
     Bytes,
     BytesPerSecond,
 }
 
 impl Unit {
-    /// Kafka's names say their unit, and ours follow them.
+    /// Derives a setting's unit from the end of its name, such as `.ms` or `.bytes`. Kafka's names and ours follow this
+    /// convention.
     fn of_setting(name: &str) -> Option<Unit> {
         match &Vec::from_iter(name.split(['.', '_', '-']))[..] {
             [.., "bytes", "per", "second"]
@@ -68,34 +70,38 @@ impl Unit {
     fn read(self, text: &str) -> Result<u64, String> {
         let text = text.trim();
         let (amount, forms) = match self {
-            // `6M` may mean months.
+            // Refuse `6M`, which could mean months as well as minutes.
             Unit::Time(_) if text.contains('M') => (None, "a duration in lower case, such as 15min or 180d"),
-            Unit::Time(ms) => match sum(text, TIMES) {
-                Some(sum) if sum % ms != 0 => return Err(format!("give a multiple of {}", exact(ms, TIMES))),
-                sum => (sum.map(|sum| sum / ms), "a duration such as 500ms, 30s, 15min, 12h or 7d"),
+            Unit::Time(ms) => match parse_terms(text, TIMES) {
+                Some(total) if total % ms != 0 => {
+                    return Err(format!("give a multiple of {}", format_exactly(ms, TIMES)));
+                }
+                total => (total.map(|total| total / ms), "a duration such as 500ms, 30s, 15min, 12h or 7d"),
             },
-            Unit::Bytes => (sum(text, SIZES), "a size such as 512KiB, 100MB or 10GiB"),
-            // `100Mb` may mean megabits.
+            Unit::Bytes => (parse_terms(text, SIZES), "a size such as 512KiB, 100MB or 10GiB"),
+            // Refuse `100Mb`, which could mean megabits as well as megabytes.
             Unit::BytesPerSecond if text.trim_end_matches("/s").ends_with('b') && text.contains(char::is_uppercase) => {
                 (None, "a rate in bytes with a capital B, such as 10MB/s")
             }
-            Unit::BytesPerSecond => (sum(text.trim_end_matches("/s"), SIZES), "a rate such as 10MB/s or 1GiB/s"),
+            Unit::BytesPerSecond => {
+                (parse_terms(text.trim_end_matches("/s"), SIZES), "a rate such as 10MB/s or 1GiB/s")
+            }
         };
         let amount = text.parse().ok().or(amount).ok_or_else(|| format!("give {forms}"))?;
         if i64::try_from(amount).is_ok() { Ok(amount) } else { Err("that is too much".to_owned()) }
     }
 }
 
-fn sum(text: &str, units: Units) -> Option<u64> {
-    sum_by(text, |name| find(name, units))
+fn parse_terms(text: &str, units: Units) -> Option<u64> {
+    parse_terms_with(text, |name| find_unit(name, units))
 }
 
-fn find(name: &str, units: Units) -> Option<u64> {
+fn find_unit(name: &str, units: Units) -> Option<u64> {
     units.iter().find(|(_, names)| names.iter().any(|it| it.eq_ignore_ascii_case(name))).map(|(unit, _)| *unit)
 }
 
 /// Adds up terms such as `1h 30min` or `1.5GiB`.
-fn sum_by(mut text: &str, unit_of: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+fn parse_terms_with(mut text: &str, unit_of: impl Fn(&str) -> Option<u64>) -> Option<u64> {
     let mut total = None;
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
@@ -105,17 +111,18 @@ fn sum_by(mut text: &str, unit_of: impl Fn(&str) -> Option<u64>) -> Option<u64> 
         let digits: u64 = format!("{whole}{fraction}").parse().ok()?;
         let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
         let term = u64::try_from((u128::from(digits) * u128::from(unit)).div_ceil(scale)).unwrap_or(u64::MAX);
-        (total, text) = (Some(term.saturating_add(total.unwrap_or(0))), rest);
+        total = Some(term.saturating_add(total.unwrap_or(0)));
+        text = rest;
     }
     total
 }
 
-fn exact(amount: u64, units: Units) -> String {
+fn format_exactly(amount: u64, units: Units) -> String {
     let (unit, names) = units.iter().find(|(unit, _)| amount.is_multiple_of(*unit)).expect("1 is a unit");
     format!("{} {}", amount / unit, names[0])
 }
 
-/// Parses the value of a flag. A plain number counts seconds.
+/// Parses a duration on the command line, such as `15min`. A plain number counts seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
     Unit::Time(1).read(&format!("{text}{unit}")).map(Duration::from_millis)
@@ -126,30 +133,33 @@ pub fn parse_fine_duration(text: &str) -> Result<Duration, String> {
     let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
     let unit_ns = |name: &str| match name {
         "us" | "µs" => Some(1000),
-        _ => find(name, TIMES).map(|ms| ms * NS_PER_MS),
+        _ => find_unit(name, TIMES).map(|ms| ms * NS_PER_MS),
     };
-    match sum_by(&format!("{}{unit}", text.trim()), unit_ns) {
+    match parse_terms_with(&format!("{}{unit}", text.trim()), unit_ns) {
         Some(ns) if !text.contains('M') => Ok(Duration::from_nanos(ns)),
         _ => parse_duration(text),
     }
 }
 
-/// Parses how long ago something was. `M` counts months, so the caller must say how it has read that.
+/// Parses an age such as `1h 30m`. `M` means months and `m` minutes, so the caller should show the user which time it
+/// has understood.
 pub fn parse_age(text: &str) -> Option<Duration> {
     let unit_ns = |name: &str| match AGES.iter().find(|(_, names)| names.contains(&name)) {
         Some((ns, _)) => Some(*ns),
-        None => find(name, TIMES).map(|ms| ms * NS_PER_MS),
+        None => find_unit(name, TIMES).map(|ms| ms * NS_PER_MS),
     };
-    // `+5m` may mean the future.
-    sum_by(&text.replace(char::is_whitespace, ""), unit_ns).filter(|_| !text.contains('+')).map(Duration::from_nanos)
+    // Refuse `+5m`, which could mean a time in the future.
+    parse_terms_with(&text.replace(char::is_whitespace, ""), unit_ns)
+        .filter(|_| !text.contains('+'))
+        .map(Duration::from_nanos)
 }
 
-/// A duration, or `unlimited`.
+/// Parses a duration, or `unlimited`, which gives `Duration::MAX`.
 pub fn parse_time_limit(text: &str) -> Result<Duration, String> {
     if text.trim() == UNLIMITED { Ok(Duration::MAX) } else { parse_duration(text) }
 }
 
-/// A parser for a flag whose duration has bounds.
+/// Returns a parser for a command-line duration that must lie within `seconds`.
 pub fn duration_within(seconds: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, String> + Clone {
     move |text| match parse_duration(text)? {
         duration if seconds.contains(&duration.as_secs()) => Ok(duration),
@@ -161,12 +171,13 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     Unit::Bytes.read(text)
 }
 
-/// In bytes per second. The `/s` may be left out.
+/// Parses a rate such as `10MB/s` into bytes per second. The `/s` may be left out.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     Unit::BytesPerSecond.read(text)
 }
 
-/// The value of a setting, config or quota as Kafka's APIs take it.
+/// Converts the value of the setting, config or quota `name` from a form such as `7d` into the plain number that
+/// Kafka's APIs take. Other values are returned unchanged.
 pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
     match Unit::of_setting(name) {
         Some(_) if value.trim() == UNLIMITED && name.contains("retention") && !name.contains("delete") => {
@@ -182,14 +193,14 @@ pub fn plain_value(name: &str, value: &str) -> Result<String, String> {
 
 const UNLIMITED: &str = "unlimited";
 
-/// The value of a setting, config or quota as tables show it.
+/// Formats the plain value of the setting, config or quota `name` with a unit, such as `7 d`, without rounding.
 pub fn shown_value(name: &str, value: &str) -> String {
     let shown = Unit::of_setting(name).and_then(|unit| match (unit, value.trim_end_matches(".0").parse::<u64>()) {
         _ if plain_value(name, UNLIMITED).is_ok_and(|it| it == value) => Some(UNLIMITED.to_owned()),
         (_, Ok(0) | Err(_)) => None,
-        (Unit::Time(ms), Ok(amount)) => Some(exact(amount.checked_mul(ms)?, TIMES)),
-        (Unit::Bytes, Ok(amount)) => Some(exact(amount, SIZES)),
-        (Unit::BytesPerSecond, Ok(amount)) => Some(exact(amount, SIZES) + "/s"),
+        (Unit::Time(ms), Ok(amount)) => Some(format_exactly(amount.checked_mul(ms)?, TIMES)),
+        (Unit::Bytes, Ok(amount)) => Some(format_exactly(amount, SIZES)),
+        (Unit::BytesPerSecond, Ok(amount)) => Some(format_exactly(amount, SIZES) + "/s"),
     });
     shown.unwrap_or_else(|| value.to_owned())
 }

@@ -1,4 +1,4 @@
-//! Patterns and replacements as Java reads them, for the rules that users bring from Kafka.
+//! Regular expressions and their replacement texts in Java's syntax, for the rules that users bring from Kafka.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -10,11 +10,12 @@ pub(super) const FOLDED_INTO_ASCII: [char; 2] = ['\u{17f}', '\u{212a}'];
 
 const LAST_BACKSLASH: &str = "a pattern or replacement ends with a backslash";
 
+/// One element of a replacement text.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Part {
     Literal(char),
     Group(usize),
-    /// A `$` before a number that no group has.
+    /// A `$` before a number for which the pattern has no capture group.
     MissingGroup,
 }
 
@@ -58,9 +59,12 @@ impl Case {
     }
 }
 
-/// Unlike `regex`, Java also replaces an empty match that directly follows another match.
+/// Replaces up to `matches_max` matches of `pattern` in `subject`, as Java does. Unlike the crate `regex`, Java also
+/// replaces an empty match that directly follows another match.
 pub(super) fn replace(subject: &str, pattern: &Regex, replacement: &[Part], matches_max: usize) -> String {
-    let (mut name, mut copied, mut next) = (String::new(), 0, Some(0));
+    let mut name = String::new();
+    let mut copied = 0;
+    let mut next = Some(0);
     for _ in 0..matches_max {
         let Some(groups) = next.and_then(|start| pattern.captures_at(subject, start)) else { break };
         let found = groups.get_match();
@@ -73,8 +77,8 @@ pub(super) fn replace(subject: &str, pattern: &Regex, replacement: &[Part], matc
     name + &subject[copied..]
 }
 
-/// Rewrites the escapes that mean something else to `regex` than to Java, so that a rule admits the same subjects.
-/// Returns the pattern, and one that matches only a whole subject.
+/// Compiles a pattern in Java's syntax, after rewriting the escapes that mean something else to the crate `regex`.
+/// Returns the pattern, and a variant of it that matches only a whole subject.
 pub(super) fn compile(java: &str) -> Result<(Regex, Regex), String> {
     let mut pattern = String::new();
     let mut chars = java.chars();
@@ -99,7 +103,8 @@ pub(super) fn compile(java: &str) -> Result<(Regex, Regex), String> {
             other => pattern.extend(['\\', other]),
         }
     }
-    // First alone: `a)|(b` would pass between the anchors, and escape them.
+    // Compile the pattern without anchors first. An unbalanced one such as `a)|(b` would be valid inside `\A(?:…)\z`,
+    // and escape the anchors.
     Regex::new(&pattern).and_then(|alone| Ok((alone, Regex::new(&format!("\\A(?:{pattern})\\z"))?))).map_err(|error| {
         let error = error.to_string();
         let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
@@ -109,9 +114,9 @@ pub(super) fn compile(java: &str) -> Result<(Regex, Regex), String> {
 
 /// Names a construct of the pattern that `regex` accepts too, but with another meaning than Java gives it.
 pub(super) fn foreign_construct(java: &str) -> Option<&'static str> {
-    static CLASSES: LazyLock<Regex> = LazyLock::new(|| constant(r"\[\^?\]?[^\]]*\]"));
-    static POSSESSIVE: LazyLock<Regex> = LazyLock::new(|| constant(r"[*+?}]\+"));
-    static POSIX_CLASS: LazyLock<Regex> = LazyLock::new(|| constant(r"\[:\^?[a-z]+:\]"));
+    static CLASSES: LazyLock<Regex> = LazyLock::new(|| constant_regex(r"\[\^?\]?[^\]]*\]"));
+    static POSSESSIVE: LazyLock<Regex> = LazyLock::new(|| constant_regex(r"[*+?}]\+"));
+    static POSIX_CLASS: LazyLock<Regex> = LazyLock::new(|| constant_regex(r"\[:\^?[a-z]+:\]"));
     let unescaped = without_escapes(java);
     let is_in_class = |text| CLASSES.find_iter(&unescaped).any(|class| class.as_str().contains(text));
     if POSIX_CLASS.is_match(&unescaped) {
@@ -131,16 +136,16 @@ pub(super) fn foreign_construct(java: &str) -> Option<&'static str> {
 
 /// Whether the pattern has the flag in a group such as `(?i)` or `(?is:…)`.
 pub(super) fn has_flag(java: &str, flag: char) -> bool {
-    static FLAGS: LazyLock<Regex> = LazyLock::new(|| constant(r"\(\?[a-zA-Z-]+[:)]"));
+    static FLAGS: LazyLock<Regex> = LazyLock::new(|| constant_regex(r"\(\?[a-zA-Z-]+[:)]"));
     FLAGS.find_iter(&without_escapes(java)).any(|flags| flags.as_str().contains(flag))
 }
 
 fn without_escapes(java: &str) -> Cow<'_, str> {
-    static ESCAPES: LazyLock<Regex> = LazyLock::new(|| constant(r"\\Q.*?(\\E|$)|\\[pPx]\{.*?\}|\\."));
+    static ESCAPES: LazyLock<Regex> = LazyLock::new(|| constant_regex(r"\\Q.*?(\\E|$)|\\[pPx]\{.*?\}|\\."));
     ESCAPES.replace_all(java, "_")
 }
 
-fn constant(pattern: &str) -> Regex {
+fn constant_regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is valid")
 }
 
@@ -161,7 +166,8 @@ pub(super) fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<Part>
     Ok(parts)
 }
 
-/// What follows a `$`. A number takes as many digits as name a group; as in Kafka, it stays text if no group has it.
+/// Parses the group reference after a `$` in a replacement, and returns it with the remaining text. A number takes as
+/// many digits as still name a group. As in Kafka, it stays literal text if no group has that number.
 fn parse_reference<'a>(text: &'a str, pattern: &Regex) -> Result<(Part, &'a str), String> {
     if let Some((name, rest)) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
         let index = pattern.capture_names().position(|known| known == Some(name));

@@ -23,11 +23,18 @@ pub struct NameRules(Vec<Rule>);
 #[derive(Debug)]
 enum Rule {
     Default,
-    Format { components: usize, format: Vec<Part>, filter: Option<Regex>, edit: Option<Edit>, case: Case },
+    Format {
+        components: usize,
+        format: Vec<Part>,
+        filter: Option<Regex>,
+        substitution: Option<Substitution>,
+        case: Case,
+    },
 }
 
+/// The `s/pattern/replacement/` part of a rule.
 #[derive(Debug)]
-struct Edit {
+struct Substitution {
     pattern: Regex,
     replacement: Vec<Part>,
     matches_max: usize,
@@ -40,7 +47,7 @@ impl NameRules {
         text.split(',').zip(1..).map(parse).collect::<Result<_, _>>().map(NameRules)
     }
 
-    /// Whether no rule could apply without one.
+    /// Whether all rules are `DEFAULT`, so that none can apply unless Kerberos has a default realm.
     pub fn needs_default_realm(&self) -> bool {
         self.0.iter().all(|rule| matches!(rule, Rule::Default))
     }
@@ -49,7 +56,7 @@ impl NameRules {
         const MALFORMED: &str = "the principal is neither NAME@REALM nor NAME/HOST@REALM";
         let (name, realm) = principal.split_once('@').ok_or(MALFORMED)?;
         let fields = Vec::from_iter([realm].into_iter().chain(name.split('/')));
-        // After a backslash, a / or @ would be part of a component.
+        // Backslashes are refused, because an escaped / or @ would be part of a component and not a separator.
         if fields.len() > 3 || realm.contains(['/', '@']) || principal.contains('\\') {
             return Err(MALFORMED);
         }
@@ -73,17 +80,18 @@ impl Rule {
         if rest == "DEFAULT" {
             return Ok(Rule::Default);
         }
-        let components = take(&mut rest, "RULE:[", ':').and_then(|count| count.parse().ok()).ok_or(SYNTAX)?;
-        let format = parse_format(take(&mut rest, "", ']').ok_or(SYNTAX)?, components)?;
-        let filter = take(&mut rest, "(", ')').map(compile).transpose()?.map(|(_, whole)| whole);
-        let edit = take(&mut rest, "s/", '/').map(|pattern| Edit::parse(pattern, &mut rest)).transpose()?;
+        let components = take_delimited(&mut rest, "RULE:[", ':').and_then(|count| count.parse().ok()).ok_or(SYNTAX)?;
+        let format = parse_format(take_delimited(&mut rest, "", ']').ok_or(SYNTAX)?, components)?;
+        let filter = take_delimited(&mut rest, "(", ')').map(compile).transpose()?.map(|(_, whole)| whole);
+        let substitution =
+            take_delimited(&mut rest, "s/", '/').map(|pattern| Substitution::parse(pattern, &mut rest)).transpose()?;
         let case = Case::of_flag(rest.strip_prefix('/').unwrap_or(rest)).ok_or(SYNTAX)?;
-        Ok(Rule::Format { components, format, filter, edit, case })
+        Ok(Rule::Format { components, format, filter, substitution, case })
     }
 
-    /// `fields` has the realm, and then the components.
+    /// Returns the user name, if this rule applies. `fields` has the principal's realm, and then its components.
     fn apply(&self, fields: &[&str], default_realm: Option<&str>) -> Option<String> {
-        let Rule::Format { components, format, filter, edit, case } = self else {
+        let Rule::Format { components, format, filter, substitution, case } = self else {
             return (Some(fields[0]) == default_realm).then(|| fields[1].to_owned());
         };
         if *components != fields.len() - 1 {
@@ -93,23 +101,25 @@ impl Rule {
         if filter.as_ref().is_some_and(|filter| !filter.is_match(&text)) {
             return None;
         }
-        Some(case.apply(match edit {
-            Some(Edit { pattern, replacement, matches_max }) => replace(&text, pattern, replacement, *matches_max),
+        Some(case.apply(match substitution {
+            Some(Substitution { pattern, replacement, matches_max }) => {
+                replace(&text, pattern, replacement, *matches_max)
+            }
             None => text,
         }))
     }
 }
 
-impl Edit {
-    fn parse(pattern: &str, rest: &mut &str) -> Result<Edit, String> {
+impl Substitution {
+    fn parse(pattern: &str, rest: &mut &str) -> Result<Substitution, String> {
         let (pattern, _) = compile(pattern)?;
-        let replacement = parse_replacement(take(rest, "", '/').ok_or(SYNTAX)?, &pattern)?;
+        let replacement = parse_replacement(take_delimited(rest, "", '/').ok_or(SYNTAX)?, &pattern)?;
         if replacement.iter().any(|part| matches!(part, Part::MissingGroup)) {
             return Err("the replacement names a group that the pattern lacks".into());
         }
         let matches_max = if rest.starts_with('g') { usize::MAX } else { 1 };
         *rest = rest.strip_prefix('g').unwrap_or(rest);
-        Ok(Edit { pattern, replacement, matches_max })
+        Ok(Substitution { pattern, replacement, matches_max })
     }
 }
 
@@ -131,7 +141,7 @@ fn compile(pattern: &str) -> Result<(Regex, Regex), String> {
 }
 
 /// If `rest` begins with `opening`, takes the text from there to the first `closing`.
-fn take<'a>(rest: &mut &'a str, opening: &str, closing: char) -> Option<&'a str> {
+fn take_delimited<'a>(rest: &mut &'a str, opening: &str, closing: char) -> Option<&'a str> {
     let (taken, after) = rest.strip_prefix(opening)?.split_once(closing)?;
     *rest = after;
     Some(taken)

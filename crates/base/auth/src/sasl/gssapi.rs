@@ -10,52 +10,56 @@
 //! ```
 //!
 //! *Invariants*: the ticket alone names the user. As in Kafka, the authorization id is ignored, and a login outlasts its
-//! ticket. Between two messages an exchange is plain bytes, so a shard can drop it without a call of the library.
+//! ticket. Between two messages, the state of a login is plain bytes, so a shard can drop it without calling the
+//! Kerberos library.
 
 use zeroize::Zeroizing;
 
 use super::{Failure, Step, check_user_name};
 
-/// The offer and the choice that Kerberos protects nothing after the login. Kafka's clients know no other.
+/// The message with which the broker offers, and the client chooses, that Kerberos neither signs nor encrypts anything
+/// after the login. Kafka's clients support nothing else.
 pub const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
-/// Begins the message with the ticket (RFC 2743, 3.1), and no request of Kafka's.
+/// The first byte of the token that carries a Kerberos ticket (RFC 2743, 3.1). No Kafka request begins with it.
 pub const FIRST_BYTE: u8 = 0x60;
-/// Active Directory's greatest size, for a user in about a thousand groups.
+/// The largest token that is accepted. It is Active Directory's maximum, for a user in about a thousand groups.
 const TOKEN_BYTES_MAX: usize = 64 << 10;
-/// A KDC may give a ticket with this name to anyone (RFC 8062).
+/// The prefix of the anonymous principal, for which a KDC may give a ticket to anyone (RFC 8062).
 const ANONYMOUS: &str = "WELLKNOWN/ANONYMOUS@";
 
-/// The cryptography and the names of Kerberos. Errors must be fit for a log line.
+/// What a GSSAPI login needs from Kerberos: checking tickets and signatures, and mapping principals to users. Errors
+/// must be fit for a log line.
 pub trait Tickets {
     /// Checks the client's first message, and signs `offer`.
-    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Refused>;
+    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<AcceptedTicket, TicketRefusal>;
     fn user(&self, principal: &str) -> Result<String, &'static str>;
     /// Returns the message that the client has signed.
     fn verify(&self, context: &[u8], token: &[u8]) -> Result<Vec<u8>, String>;
 }
 
-pub struct Accepted {
+pub struct AcceptedTicket {
     pub principal: String,
-    /// Empty if the client has not asked for it.
+    /// The token that proves the broker's identity to the client. It is empty if the client has not asked for mutual
+    /// authentication.
     pub proof: Vec<u8>,
     pub offer: Vec<u8>,
-    /// For [`Tickets::verify`]. It has the session key.
+    /// The exported security context, for [`Tickets::verify`]. It contains the session key.
     pub context: Zeroizing<Vec<u8>>,
 }
 
-pub struct Refused {
+pub struct TicketRefusal {
     pub reason: String,
-    /// See [`super::Exchange::has_failed_transiently`].
+    /// Whether the client's next attempt may succeed with the same credentials.
     pub is_transient: bool,
 }
 
-impl From<Refused> for Failure {
-    fn from(Refused { reason, is_transient }: Refused) -> Failure {
+impl From<TicketRefusal> for Failure {
+    fn from(TicketRefusal { reason, is_transient }: TicketRefusal) -> Failure {
         Failure { user: None, reason, is_transient }
     }
 }
 
-/// A login whose ticket is accepted.
+/// A GSSAPI login whose ticket has been accepted, and that must still agree on the security layer.
 pub(super) struct Negotiation {
     user: String,
     context: Zeroizing<Vec<u8>>,
@@ -63,13 +67,13 @@ pub(super) struct Negotiation {
 }
 
 impl Negotiation {
-    /// Returns the first challenge too.
+    /// Checks the client's ticket. Returns the state of the login, and the first challenge to send.
     pub(super) fn begin(token: &[u8], tickets: &dyn Tickets) -> Result<(Negotiation, Vec<u8>), Failure> {
         check_size(token)?;
         if token.first() != Some(&FIRST_BYTE) {
             return Err("the message has no Kerberos ticket: check the client's mechanism".into());
         }
-        let Accepted { principal, proof, offer, context } = tickets.accept(token, &NO_SECURITY_LAYER)?;
+        let AcceptedTicket { principal, proof, offer, context } = tickets.accept(token, &NO_SECURITY_LAYER)?;
         check_user_name(&principal)?;
         if principal.starts_with(ANONYMOUS) {
             return Err("the ticket is anonymous".into());

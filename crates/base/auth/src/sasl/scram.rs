@@ -16,7 +16,8 @@ use crate::credential::{Credential, ScramHash};
 
 /// Bounds what a connection keeps between the two steps. The longest name fits twice, with every byte escaped.
 const FIRST_MESSAGE_BYTES_MAX: usize = 8192;
-/// The nonce is kept four times. Those of clients have a few dozen bytes.
+/// The longest nonce that a client may send. A connection keeps four copies of it, and real clients send a few dozen
+/// bytes.
 const NONCE_BYTES_MAX: usize = 512;
 const MALFORMED: &str = "the SCRAM message is malformed";
 

@@ -13,15 +13,17 @@ use crate::trouble::Trouble;
 /// A broker lists at most so many clients, topics and shards.
 pub const ROWS_MAX: usize = 500;
 
+/// How to sort the lists of the busiest clients and topics, and how much of them to return.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Selection {
     pub order: Order,
-    /// Of each list.
+    /// The most rows to return in each list.
     pub rows: usize,
 }
 
-/// What makes a client or a topic busy. Bytes decide between equals, and where topics lack the figure.
+/// The figure by which clients and topics are sorted. Ties are sorted by bytes, and so are topics if they lack the
+/// figure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
@@ -29,33 +31,34 @@ pub enum Order {
     Consumed,
     Requests,
     Throttled,
-    /// Produced and consumed together.
+    /// The bytes produced and consumed, added together.
     #[default]
     #[serde(other)]
     Bytes,
 }
 
-/// All rates are per second.
+/// The clients, topics and shards with the most load in the last seconds. All rates are per second.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Busiest {
-    /// The time over which the rates are means.
+    /// The length of the period over which the rates are averaged.
     pub seconds: f64,
     pub clients: Vec<ClientRates>,
     /// The sum of the clients that are not listed.
     pub other_clients: Usage,
     pub topics: Vec<TopicRates>,
     pub shards: Vec<ShardRates>,
-    /// At most one for each broker: a shard is saturated beside idle ones.
+    /// Warnings that a shard is saturated while others are idle, at most one for each broker.
     pub troubles: Vec<Trouble>,
 }
 
-/// The connections that count as one client.
+/// Identifies a client. All connections with the same client id, user and address count as one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Client {
-    /// A long id is cut. `None` stands for this user's ids at this address that were too many to keep apart.
+    /// The client id, truncated if it is long. `None` marks a row that sums several ids of this user and address, which
+    /// were too many to keep apart.
     pub client_id: Option<String>,
-    /// `None` without a login.
+    /// The authenticated user, or `None` if the client has not logged in.
     pub user: Option<String>,
     pub address: IpAddr,
 }
@@ -96,15 +99,15 @@ pub struct TopicRates {
 pub struct ShardRates {
     pub broker: i32,
     pub shard: usize,
-    /// The share of the time in which it has worked, from 0 to 1.
+    /// The fraction of the time in which the shard has worked, from 0 to 1.
     pub working: f64,
-    /// The share in which it has waited for a processor.
+    /// The fraction of the time in which the shard was runnable, but waited for a processor.
     pub waiting: Option<f64>,
     pub connections: u64,
     pub produced_bytes: f64,
     pub produced_records: f64,
     pub consumed_bytes: f64,
-    /// An upper bound; `None` without produce requests.
+    /// An upper bound for the 99th percentile of the produce latency; `None` if there were no produce requests.
     pub produce_p99_ms: Option<f64>,
 }
 
@@ -136,20 +139,20 @@ impl Busiest {
 
     /// Keeps the busiest of each list, in descending order.
     pub fn select(mut self, Selection { order, rows }: Selection) -> Busiest {
-        keep(&mut self.topics, rows, |&TopicRates { produced_bytes, consumed_bytes, .. }| {
+        keep_top(&mut self.topics, rows, |&TopicRates { produced_bytes, consumed_bytes, .. }| {
             Usage { produced_bytes, consumed_bytes, ..Usage::default() }.rank(order)
         });
-        keep(&mut self.shards, rows, |shard| [shard.working + shard.waiting.unwrap_or(0.0)]);
-        for other in keep(&mut self.clients, rows, |client| client.usage.rank(order)) {
+        keep_top(&mut self.shards, rows, |shard| [shard.working + shard.waiting.unwrap_or(0.0)]);
+        for other in keep_top(&mut self.clients, rows, |client| client.usage.rank(order)) {
             self.other_clients += other.usage;
         }
         self
     }
 }
 
-/// Returns the rest.
-fn keep<T, const N: usize>(list: &mut Vec<T>, rows: usize, rank: impl Fn(&T) -> [f64; N]) -> Vec<T> {
-    // The bits of numbers that are not negative have the numbers' order.
+/// Sorts `list` by descending `rank`, keeps its first `rows` entries, and returns the others.
+fn keep_top<T, const N: usize>(list: &mut Vec<T>, rows: usize, rank: impl Fn(&T) -> [f64; N]) -> Vec<T> {
+    // Floats that are not negative sort in the same order as their bit patterns.
     list.sort_by_key(|row| std::cmp::Reverse(rank(row).map(f64::to_bits)));
     list.split_off(rows.min(ROWS_MAX).min(list.len()))
 }

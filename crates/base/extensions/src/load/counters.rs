@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The broker reads these when the question arrives, without waiting for a shard.
+/// A broker's cumulative counters. It reads them when it is asked, without waiting for any shard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Counters {
-    /// Changes with each start. Readings with different ids must not be subtracted.
+    /// An id that changes each time the broker starts. Readings with different ids must not be subtracted.
     pub process_id: String,
-    /// See [`machine_id`].
+    /// Identifies the machine on which the broker runs: see [`machine_id`].
     pub machine_id: Option<String>,
     /// The broker's monotonic clock. Only differences have a meaning.
     pub clock_ns: u64,
@@ -20,9 +20,9 @@ pub struct Counters {
     pub processors: Option<Processors>,
     /// `None` if no cgroup limits the processor time.
     pub cpu_quota: Option<CpuQuota>,
-    /// Indexed by shard number.
+    /// The counters of each shard, indexed by its number.
     pub shards: Vec<Shard>,
-    /// Of all shards together, with buckets.
+    /// The latencies of all shards together, including their histogram buckets.
     pub stages: Stages,
     /// The brokers that follow this one, by id.
     pub followers: BTreeMap<i32, Follower>,
@@ -30,8 +30,8 @@ pub struct Counters {
     pub under_replicated_partitions: usize,
     /// Requests after which a client had to pause because of a quota.
     pub throttled_requests: u64,
-    /// For how long quotas have paused each client id, summed over its connections. These are up to two seconds old.
-    /// Only some hundred ids that were paused last are kept, and an id that returns begins at zero.
+    /// For how long quotas have paused each client id, summed over its connections. These figures are up to two seconds
+    /// old. Only the few hundred most recently paused ids are kept, and an id that was dropped begins again at zero.
     pub throttled_ns: BTreeMap<String, u64>,
 }
 
@@ -39,12 +39,13 @@ pub struct Counters {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Processors {
-    /// The kernel's numbers, ascending. Processes on one machine compete only where their numbers overlap.
+    /// The numbers of the processors that the broker may use, ascending. Processes on one machine compete only where
+    /// these overlap.
     pub allowed: Vec<usize>,
     pub busy_ns: u64,
-    /// It includes iowait.
+    /// The time in which the processors were idle, including iowait.
     pub idle_ns: u64,
-    /// The hypervisor ran something else, although there was work.
+    /// The time in which the processors had work, but the hypervisor ran something else.
     pub steal_ns: u64,
 }
 
@@ -54,9 +55,9 @@ pub struct Processors {
 pub struct CpuQuota {
     /// How many processors the cgroup may keep busy.
     pub processors: f64,
-    /// The periods in which the cgroup had work.
+    /// The number of the scheduler's quota periods in which the cgroup had work.
     pub periods: u64,
-    /// The periods in which it used up its quota, and was stopped.
+    /// The number of periods in which the cgroup used up its quota, and was stopped.
     pub throttled_periods: u64,
     pub throttled_ns: u64,
 }
@@ -64,57 +65,58 @@ pub struct CpuQuota {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Shard {
-    /// The time of the shard's thread on a processor.
+    /// The processor time of the shard's thread.
     pub cpu_ns: u64,
-    /// That time without the polling for events (`--spin-us`).
+    /// `cpu_ns` without the time spent busy-polling for events (`--spin-us`).
     pub working_ns: u64,
     /// The time for which the thread could have run, but waited for a processor.
     pub waiting_ns: Option<u64>,
-    /// Appended for producers to the shard's partitions.
+    /// The bytes that producers have appended to the shard's partitions.
     pub produced_bytes: u64,
     pub produced_records: u64,
-    /// Sent to the consumers that are connected to the shard.
+    /// The bytes sent to the consumers that are connected to the shard.
     pub fetched_bytes: u64,
     pub fetched_records: u64,
-    /// Appended for leaders on other brokers.
+    /// The bytes that the shard has appended as a follower of leaders on other brokers.
     pub replicated_in_bytes: u64,
     pub replicated_out_bytes: u64,
-    /// Made durable by flush cycles.
+    /// The bytes that the shard's flush cycles have made durable.
     pub flushed_bytes: u64,
     /// The time with at least one flush cycle in flight, counted when a cycle ends. Cycles follow each other without a
     /// gap under any steady load, so a large share alone does not show that the drive is at its limit.
     pub flushing_ns: u64,
-    /// Without buckets.
+    /// The shard's latencies as counts and sums, without histogram buckets.
     pub stages: Stages,
 }
 
-/// The times of produce requests on their partitions' shards, and of flush cycles. All are by the clock, so they grow
-/// too while the shard is busy or waits for a processor.
+/// The durations of the stages of produce requests, and of flush cycles. All are elapsed time, so they also grow while
+/// the shard is busy with other work or waits for a processor.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Stages {
-    /// From the request's last byte until the partitions' shard handles it.
+    /// The time from the arrival of a request's last byte until the shard of its partitions handles it.
     pub queue: Times,
     pub append: Times,
-    /// From the append until the records are durable on all replicas that the request's acks require.
+    /// The time from the append until the records are durable on all replicas that the request's acks require.
     pub acks: Times,
-    /// The three stages together.
+    /// The total of `queue`, `append` and `acks`.
     pub produce: Times,
-    /// The writes and the flush of each flush cycle. Cycles may overlap.
+    /// The time for the writes and the flush of each flush cycle. Cycles may overlap.
     pub flush: Times,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Follower {
-    /// From an append on the leader until the follower has reported it as flushed, with buckets. It is measured for one
-    /// append per ms and partition, and not for asynchronous replicas. A silent follower adds nothing here.
+    /// The time from an append on the leader until the follower has reported it as flushed, with histogram buckets. It
+    /// is sampled for one append per ms and partition, and not for asynchronous replicas. A follower that reports
+    /// nothing adds no samples.
     pub lag: Times,
     /// The records that the follower lacks now, over all partitions that this broker leads.
     pub lacking_records: u64,
 }
 
-/// A number of durations.
+/// A histogram of durations.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Times {
@@ -150,7 +152,7 @@ impl Times {
         self.sum_ns.checked_div(self.count).map(Duration::from_nanos)
     }
 
-    /// The bound within which this share of the durations lie, such as 0.99. `None` without buckets.
+    /// Returns an upper bound for a quantile of the durations, such as 0.99. Returns `None` if there are no buckets.
     pub fn quantile(&self, share: f64) -> Option<Duration> {
         let wanted = self.buckets.values().sum::<u64>() as f64 * share;
         let mut seen = 0;
@@ -161,7 +163,8 @@ impl Times {
     }
 }
 
-/// The same for all processes under one running kernel, also in containers. It is folded from the kernel's boot id.
+/// Returns an id that all processes under one running kernel share, also in containers. It is derived from the kernel's
+/// boot id.
 pub fn machine_id() -> Option<String> {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let boot_id = u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()?;

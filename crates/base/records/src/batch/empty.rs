@@ -95,7 +95,8 @@ pub enum ForConsumers {
 }
 
 impl ForConsumers {
-    /// Joins the contents of two results of [`ForConsumers::of`], by the same rule.
+    /// Joins the batches of two consecutive reads that [`ForConsumers::of`] has filtered. Like that filter, it keeps a
+    /// batch without records only if there are no records to send.
     pub fn join(mut earlier: SharedBatches, later: SharedBatches) -> SharedBatches {
         let has_records = |batches: &SharedBatches| batches.headers().next().is_some_and(|it| it.record_count > 0);
         if !has_records(&earlier) && !later.is_empty() {

@@ -9,17 +9,18 @@ use super::{BatchHeader, CODEC, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTE
 use crate::compression::{Codec, Decoder, Stream, compress};
 use crate::{take_varint, take_varlong};
 
-/// [`Unpacked`] notes the position of a record after about this many bytes.
+/// The approximate distance in bytes between two entries of the index of an [`Unpacked`] batch.
 const INDEX_INTERVAL_BYTES: usize = 16 << 10;
 
-/// `offsets` must ascend. Returns `None` if the batch is compressed or malformed, or has no record among them.
+/// Copies an uncompressed batch with only the records at `offsets`, which must ascend. Returns `None` if the batch is
+/// compressed or malformed, or has no record at those offsets.
 pub fn narrowed(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     let header = BatchHeader::parse(batch).ok().filter(|it| matches!(it.compression(), Ok(Compression::None)))?;
-    batch_of(header, batch.get(HEADER_BYTES..)?, offsets)
+    batch_with_offsets(header, batch.get(HEADER_BYTES..)?, offsets)
 }
 
-/// An uncompressed batch with those records of `rest` that are at `offsets`.
-fn batch_of(header: BatchHeader, mut rest: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
+/// Builds an uncompressed batch with `header`, from those of the encoded records in `rest` that are at `offsets`.
+fn batch_with_offsets(header: BatchHeader, mut rest: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     let mut runs = Vec::new();
     let mut record_count = 0;
     for range in offsets {
@@ -33,16 +34,16 @@ fn batch_of(header: BatchHeader, mut rest: &[u8], offsets: &[Range<i64>]) -> Opt
         [only] => Cow::Borrowed(only),
         _ => Cow::Owned(runs.concat()),
     };
-    (record_count > 0).then(|| written(BatchHeader { record_count, ..header }, Compression::None, &records))
+    (record_count > 0).then(|| encode_batch(BatchHeader { record_count, ..header }, Compression::None, &records))
 }
 
-/// Some of a batch's records, without compression.
+/// Some records of a compressed batch, held in decompressed form.
 pub struct Unpacked {
     header: BatchHeader,
     records: Vec<u8>,
     /// The offsets and positions of some records, so that a small fetch does not search through megabytes.
     index: Vec<(i64, usize)>,
-    /// No record in this range is left out.
+    /// The offsets for which every record of the original batch is present here.
     pub complete: Range<i64>,
 }
 
@@ -51,19 +52,21 @@ impl Unpacked {
         self.records.capacity()
     }
 
-    /// As [`narrowed`].
+    /// Builds an uncompressed batch with only the records at `offsets`, which must ascend.
     pub fn narrowed(&self, offsets: &[Range<i64>]) -> Option<Vec<u8>> {
         let first_offset = offsets.first()?.start;
         let earlier = &self.index[..self.index.partition_point(|(offset, _)| *offset <= first_offset)];
         let position = earlier.last().map_or(0, |(_, position)| *position);
-        batch_of(self.header, &self.records[position..], offsets)
+        batch_with_offsets(self.header, &self.records[position..], offsets)
     }
 }
 
-/// Decompresses the records at `offsets`, which must ascend, and about `ahead_bytes` of those after them. Holds no others.
-/// Returns `None` if the batch is malformed, or if those at `offsets`, one record or the codec need more than `bytes_max`.
+/// Decompresses the records at `offsets`, which must ascend, and about `ahead_bytes` of the records after them. Returns
+/// `None` if the batch is malformed, or if the wanted records, any single record or the codec need more than
+/// `bytes_max`.
 pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_max: usize) -> Option<Unpacked> {
-    let (header, last) = (BatchHeader::parse(batch).ok()?, offsets.last()?);
+    let header = BatchHeader::parse(batch).ok()?;
+    let last = offsets.last()?;
     let mut decoder = Decoder::default();
     let compressed = batch.get(HEADER_BYTES..)?;
     let stream = Stream::new(&mut decoder, header.compression().ok()?, compressed, DECOMPRESSED_BYTES_MAX).ok()?;
@@ -108,16 +111,16 @@ pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_
 pub fn packed(batch: &[u8], compression: Compression) -> Option<Vec<u8>> {
     let header = BatchHeader::parse(batch).ok()?;
     let records = compress(Codec { compression, level: Some(1) }, batch.get(HEADER_BYTES..)?);
-    Some(written(header, compression, &records))
+    Some(encode_batch(header, compression, &records))
 }
 
-fn written(header: BatchHeader, compression: Compression, records: &[u8]) -> Vec<u8> {
+fn encode_batch(header: BatchHeader, compression: Compression, records: &[u8]) -> Vec<u8> {
     let mut batch = Vec::with_capacity(HEADER_BYTES + records.len());
     BatchHeader { attributes: header.attributes & !CODEC | compression as i16, ..header }.write(records, &mut batch);
     batch
 }
 
-/// Returns the number of records below `offset_delta`, and the bytes after them.
+/// Skips the records whose offset delta is below `offset_delta`. Returns their number, and the remaining bytes.
 fn skip_below(mut records: &[u8], offset_delta: i64) -> Option<(i32, &[u8])> {
     let mut skipped = 0;
     while !records.is_empty() {
@@ -172,7 +175,7 @@ mod tests {
             let cut = all.narrowed(&[offset..offset + 1, 999..1_000]).unwrap();
             assert_eq!(offsets_in(&cut), [offset, 999]);
         }
-        // A search from the start would fail at these bytes.
+        // Destroy the earlier records, so that a search that ignored the index would fail.
         all.records[..900 * RECORD_BYTES].fill(0xff);
         assert_eq!(offsets_in(&all.narrowed(&[920..921, 999..1_000]).unwrap()), [920, 999]);
     }

@@ -28,7 +28,7 @@ pub(crate) struct Stream<'a> {
     ready: Range<usize>,
     decompressed_bytes: usize,
     bytes_max: usize,
-    /// The largest snappy block or zstd window.
+    /// The most memory that the decoder may hold, which limits the size of a snappy block or a zstd window.
     held_bytes_max: usize,
 }
 
@@ -77,7 +77,7 @@ impl<'a> Stream<'a> {
         })
     }
 
-    /// Makes the stream fail rather than use much more memory than this.
+    /// Makes the stream fail if its decoder needs much more memory than `bytes`.
     pub(crate) fn holding_at_most(self, bytes: usize) -> Self {
         Stream { held_bytes_max: self.held_bytes_max.min(bytes), ..self }
     }

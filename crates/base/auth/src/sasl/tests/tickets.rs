@@ -1,17 +1,17 @@
 //! The order of GSSAPI's messages. Real tickets are in tests/black_box/security.
 
 use super::*;
-use crate::sasl::gssapi::{Accepted, NO_SECURITY_LAYER, Refused};
+use crate::sasl::gssapi::{AcceptedTicket, NO_SECURITY_LAYER, TicketRefusal};
 
-/// A ticket is its first byte, which is a backtick, and a name. Nothing is signed.
+/// A stand-in for Kerberos that signs nothing. Its tickets are GSSAPI's first byte (a backtick), followed by a name.
 struct Unsigned {
     proof: &'static [u8],
 }
 
 impl Tickets for Unsigned {
-    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<Accepted, Refused> {
+    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<AcceptedTicket, TicketRefusal> {
         let principal = String::from_utf8_lossy(&token[1..]).into();
-        Ok(Accepted { principal, proof: self.proof.into(), offer: offer.into(), context: Vec::new().into() })
+        Ok(AcceptedTicket { principal, proof: self.proof.into(), offer: offer.into(), context: Vec::new().into() })
     }
 
     fn user(&self, principal: &str) -> Result<String, &'static str> {
