@@ -1,8 +1,9 @@
 //! Counts what the client of one connection does, for `chronik top` and the status page.
 //!
-//! *Invariants*: a request only compares its client id with the previous one, and adds to the connection's own counters.
-//! They go to the shard's tally when the admin thread collects that, when the id changes, and when the connection ends or
-//! moves. As with quotas, a response counts for the id of the latest request.
+//! *Invariants*: the work for each request is only to compare its client id with the previous one, and to add to the
+//! connection's own counters. Those counters are moved to the shard's tally when the admin thread collects it, when the
+//! client id changes, and when the connection ends or moves. As with quotas, a response counts for the client id of the
+//! latest request.
 
 use std::cell::RefCell;
 
@@ -14,17 +15,19 @@ use runtime::Rt;
 
 use crate::Session;
 
-/// Longer client ids and users are cut.
+/// Client ids and user names are truncated to this length in the tally.
 const NAME_BYTES_MAX: usize = 200;
 
+/// One connection's requests, bytes and records that have not been added to the shard's tally yet.
 #[derive(Default)]
-pub(crate) struct Account {
-    /// One byte more than a name may have shows that it was cut.
+pub(crate) struct ConnectionUsage {
+    /// The client id of the latest request. Up to one byte beyond [`NAME_BYTES_MAX`] is kept, to tell that it was
+    /// longer.
     client_id: RefCell<Vec<u8>>,
     usage: RefCell<Usage>,
 }
 
-impl Account {
+impl ConnectionUsage {
     pub(crate) fn on_request(&self) {
         self.usage.borrow_mut().requests += 1.0;
     }
@@ -43,27 +46,28 @@ impl Account {
     }
 }
 
-/// What the clients of one shard have done since the last collection.
+/// The usage of all clients of one shard since the admin thread last collected it.
 #[derive(Default)]
-pub(crate) struct Ledger(RefCell<ShardTally>);
+pub(crate) struct ShardUsage(RefCell<ShardTally>);
 
-impl Ledger {
-    /// From now on, the session's account counts for this client id.
+impl ShardUsage {
+    /// Attributes the session's further usage to the client id `id`. If the id has changed, the usage so far first goes
+    /// to the tally under the previous id.
     pub(crate) fn on_client_id(&self, rt: &Rt, session: &Session, id: &[u8]) {
         let id = &id[..id.len().min(NAME_BYTES_MAX + 1)];
         if *session.account.client_id.borrow() != id {
-            self.settle(session, rt.now());
+            self.collect_from(session, rt.now());
             id.clone_into(&mut session.account.client_id.borrow_mut());
         }
     }
 
-    /// Empties the session's account.
-    pub(crate) fn settle(&self, session: &Session, now: Monotonic) {
+    /// Moves the usage that the session has counted into the shard's tally.
+    pub(crate) fn collect_from(&self, session: &Session, now: Monotonic) {
         let throttled_seconds = session.throttle.take_paused_time(now).as_secs_f64();
         let usage = Usage { throttled_seconds, ..session.account.usage.take() };
         if usage != Usage::default() {
-            let client_id = Some(name(&session.account.client_id.borrow()));
-            let user = session.user().map(|user| name(user.as_bytes()));
+            let client_id = Some(truncated_name(&session.account.client_id.borrow()));
+            let user = session.user().map(|user| truncated_name(user.as_bytes()));
             self.0.borrow_mut().add(Client { client_id, user, address: session.ip().to_canonical() }, usage);
         }
     }
@@ -73,7 +77,7 @@ impl Ledger {
     }
 }
 
-fn name(bytes: &[u8]) -> String {
+fn truncated_name(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let kept = &text[..text.floor_char_boundary(NAME_BYTES_MAX)];
     [kept, if kept.len() < text.len() { "…" } else { "" }].concat()

@@ -16,7 +16,7 @@ pub(crate) struct Affinity {
     favourite: Cell<Option<ShardId>>,
     lead: Cell<u8>,
     has_changed: Cell<bool>,
-    /// The connection has had a named fetch session or a share session, which cannot leave its shard.
+    /// Whether the connection must stay on this shard, because it has had a named fetch session or a share session.
     pub(crate) is_bound: Cell<bool>,
 }
 

@@ -69,7 +69,7 @@ pub(super) async fn serve<R: Authorize>(
     body: Bytes,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer,
 ) -> Result<R::Answer, Close> {
-    // The bytes of a produce request are mostly records, which are not decoded.
+    // A large produce request needs no pause after decoding: its bytes are mostly records, which are not decoded.
     let is_large = body.len() > limits::SMALL_AMOUNT_BYTES_MAX && context.header.key != ApiKey::Produce;
     let request = R::decode(body, context.header)?;
     if is_large {
@@ -248,7 +248,8 @@ impl<'a> Access<'a> {
         !self.0.broker.security.watches_requests() || self.sees(Operation::Read, group(id))
     }
 
-    /// Decides again for a Metadata request, whose topic may have been deleted since its rule has seen it.
+    /// Whether the client may create the topic `name`. The Metadata handler checks this again before it creates a
+    /// topic, because the topic may have been deleted since the request was authorized.
     pub(super) fn may_create(self, name: &str) -> bool {
         [THE_CLUSTER, topic(name)].into_iter().any(|resource| self.sees(Operation::Create, resource))
     }

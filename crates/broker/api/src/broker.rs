@@ -21,7 +21,7 @@ use futures_lite::future::or;
 use futures_util::future::join_all;
 use mesh::admin_link::Link;
 use mesh::message::{Call, Core, ShardRequest, SharedImage};
-use mesh::{Caller, Mesh, ReplyFuture, Together};
+use mesh::{CallGroup, Caller, Mesh, ReplyFuture};
 use metadata::image::{Image, Partition};
 use metadata::request::{ControllerCall, SubmitError};
 use metrics::ShardMetrics;
@@ -88,10 +88,11 @@ impl Broker {
         self.ask_together(&self.mesh.together(1), shard, call)
     }
 
-    /// As [`Broker::ask`], for one of several calls whose replies are all needed.
+    /// Like [`Broker::ask`], but the call joins a group of calls whose replies wake this shard only once, when all have
+    /// arrived.
     pub(crate) fn ask_together<C: Call<To = ShardRequest>>(
         &self,
-        together: &Together<'_>,
+        together: &CallGroup<'_>,
         shard: ShardId,
         call: C,
     ) -> ReplyFuture<C> {

@@ -77,7 +77,7 @@ impl Clients {
         self.broker.rt.spawn(async move { caller.reply::<CoreLoad>(connections.has_room(&rt, other).await) });
     }
 
-    /// Closes connections that delay their logins, and replies with their number.
+    /// Closes connections that are slow to log in, to make room for new ones, and replies with the number closed.
     pub fn make_room(&self, among: MakeRoom, caller: Caller) {
         caller.reply::<MakeRoom>(self.connections.make_room(&self.broker, among));
     }
@@ -106,7 +106,8 @@ impl Clients {
     }
 }
 
-/// Passes the admin thread's question on to all shards.
+/// Serves the admin thread's requests for the clients' usage: asks every shard for its tally, and replies with all of
+/// them.
 async fn collect_tallies(broker: Rc<Broker>) {
     loop {
         let ((), reply) = broker.admin.tallies.next().await;

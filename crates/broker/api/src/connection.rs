@@ -35,11 +35,11 @@ use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
 
-use crate::account::Ledger;
+use crate::account::ShardUsage;
 use crate::broker::Broker;
 use crate::{Close, Session};
 use body::RequestMemory;
-use closed::Closed;
+use closed::CloseCause;
 use moves::Moving;
 use newcomers::Newcomers;
 use responses::Responses;
@@ -48,7 +48,7 @@ use responses::Responses;
 pub(crate) struct Connections {
     open: RefCell<Slab<Rc<Connection>>>,
     newcomers: Newcomers,
-    ledger: Ledger,
+    shard_usage: ShardUsage,
     questions: moves::Questions,
     request_memory: RequestMemory,
     read_buffers: Budget,
@@ -60,28 +60,28 @@ pub(crate) struct Connections {
 struct Connection {
     session: Rc<Session>,
     request_bytes: Budget,
-    /// Its part of `decoded_requests`, for requests that overlap.
+    /// Limits how much of the shard's budget `decoded_requests` this connection's concurrent requests may take.
     overlap_bytes: Budget,
     responses: Responses,
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
     client_left: Cell<bool>,
-    /// The reason for its end is known.
+    /// Whether the reason for closing this connection has been recorded, so that the metrics count it only once.
     is_closing: Cell<bool>,
     departure: moves::Departure,
     opened: Monotonic,
 }
 
 /// Closes a connection whose next request exceeds `socket.request.max.bytes`, or a further limit with its name.
-fn check_size(broker: &Broker, bytes: usize, further: (usize, &'static str)) -> Result<(), Closed> {
+fn check_size(broker: &Broker, bytes: usize, further: (usize, &'static str)) -> Result<(), CloseCause> {
     let setting = (broker.config.broker.socket_request_max_bytes, "socket.request.max.bytes");
     let (max, limit) = if further.0 < setting.0 { further } else { setting };
     match (bytes as u32).to_be_bytes() {
         _ if bytes <= max => Ok(()),
-        // The first bytes of other protocols look like a huge size.
-        [0x16, 0x03, ..] => Err(Closed::OtherProtocol("TLS")),
-        [b'G', b'E', b'T', b' '] => Err(Closed::OtherProtocol("HTTP")),
-        _ => Err(Closed::TooLarge { bytes, max, limit }),
+        // The first bytes of a TLS or HTTP message look like a huge request size. Name the protocol in the error.
+        [0x16, 0x03, ..] => Err(CloseCause::OtherProtocol("TLS")),
+        [b'G', b'E', b'T', b' '] => Err(CloseCause::OtherProtocol("HTTP")),
+        _ => Err(CloseCause::TooLarge { bytes, max, limit }),
     }
 }
 
@@ -90,7 +90,7 @@ impl Connections {
         Connections {
             open: RefCell::default(),
             newcomers: Newcomers::new(),
-            ledger: Ledger::default(),
+            shard_usage: ShardUsage::default(),
             questions: moves::Questions::new(),
             request_memory: RequestMemory::new(memory),
             read_buffers: Budget::new(memory.read_buffers),
@@ -116,19 +116,22 @@ impl Connections {
         self.open.borrow().len()
     }
 
-    /// What the clients have done since the last call.
+    /// Returns the usage of this shard's clients since the last call.
     pub(crate) async fn take_tally(&self, rt: &Rt) -> ShardTally {
-        // Thousands of connections must not delay requests.
-        const AT_ONCE: usize = 64;
+        // The number of connections to visit between yields, so that thousands of them do not delay requests.
+        const CONNECTIONS_PER_YIELD: usize = 64;
         let keys = self.open.borrow().capacity();
-        for first in (0..keys).step_by(AT_ONCE) {
+        for first in (0..keys).step_by(CONNECTIONS_PER_YIELD) {
             let now = rt.now();
-            for key in first..first + AT_ONCE {
-                self.open.borrow().get(key).inspect(|connection| self.ledger.settle(&connection.session, now));
+            for key in first..first + CONNECTIONS_PER_YIELD {
+                self.open
+                    .borrow()
+                    .get(key)
+                    .inspect(|connection| self.shard_usage.collect_from(&connection.session, now));
             }
             rt.yield_if_needed().await;
         }
-        self.ledger.take()
+        self.shard_usage.take()
     }
 
     /// Reads no more requests; those in flight are still answered.
@@ -141,10 +144,10 @@ impl Connections {
     pub(crate) fn end_idle(&self, broker: &Broker, before: Monotonic) -> usize {
         let open = self.open.borrow();
         let idle = open.iter().filter(|(_, connection)| connection.session.last_progress() < before);
-        idle.map(|(_, connection)| connection.close(broker, &Closed::Idle)).count()
+        idle.map(|(_, connection)| connection.close(broker, &CloseCause::Idle)).count()
     }
 
-    /// Ends connections that delay their logins. Returns how many.
+    /// Closes connections that are slow to log in, to make room for new ones. Returns the number closed.
     pub(crate) fn make_room(&self, broker: &Broker, among: MakeRoom) -> usize {
         self.newcomers.make_room(broker, among)
     }
@@ -233,7 +236,7 @@ pub(crate) async fn serve(
         connection.on_closed(&broker, &Close::Stopping.into());
     }
     connections.open.borrow_mut().remove(key);
-    connections.ledger.settle(&connection.session, broker.rt.now());
+    connections.shard_usage.collect_from(&connection.session, broker.rt.now());
     broker.metrics.connection_closed();
     moves::pack(&broker, connection, answered?)
 }

@@ -25,7 +25,8 @@ pub(super) struct RequestContext {
     pub(super) client_id: Option<StrBytes>,
     /// How many of its parts the ACLs have denied.
     pub(super) denials: Cell<usize>,
-    /// `None`: the requests of this API never overlap.
+    /// Whether the request has started, and whether the next one may. `None` for an API whose requests never run
+    /// concurrently on a connection.
     pub(super) stage: Option<Rc<Cell<Stage>>>,
 }
 

@@ -74,8 +74,8 @@ pub struct Api {
 }
 
 /// Declares the served APIs. A handler is `async fn(&RequestContext, XRequest) -> impl Response`, and runs
-/// [`in_turn`]. That of an [`Overlapping`] API passes the turn on before it waits for a flush. Only a pipelined API
-/// starts as soon as its request is read, and returns its own [`Pending`].
+/// [`in_turn`]. The handler of an [`Overlapping`] API lets the next request start before it waits for a flush. Only a
+/// pipelined API starts as soon as its request is read, and returns its own [`Pending`].
 macro_rules! apis {
     (
         pipelined { $($early:ident $first:literal..=$last:literal => $start:path,)* }
@@ -235,7 +235,8 @@ impl Checked {
         let header_version = header.key.request_header_version(header.version);
         let client_id =
             RequestHeader::decode(&mut frame, header_version).map_err(|error| header.malformed(error))?.client_id;
-        let (broker, session) = (broker.clone(), session.clone());
+        let broker = broker.clone();
+        let session = session.clone();
         let context = RequestContext { broker, session, header, client_id, denials: 0.into(), stage: None };
         call_handler(context, frame, decoded_bytes).await
     }
@@ -246,8 +247,8 @@ pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, frame: 
     check(broker, session, &frame)?.dispatch(broker, session, frame).await
 }
 
-/// Decodes and handles a request when its connection gives it the turn, so that these requests take effect one at a
-/// time, as in Kafka.
+/// Returns a future that decodes and handles a request. The connection polls it only after the earlier requests have
+/// taken effect, so that requests take effect one at a time, as in Kafka.
 fn in_turn<R: Authorize<Answer: Response> + 'static>(
     context: RequestContext,
     mut body: Bytes,
@@ -255,7 +256,8 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + Copy + 'static,
 ) -> Handling {
     Box::pin(async move {
-        let (broker, header) = (&context.broker, context.header);
+        let broker = &context.broker;
+        let header = context.header;
         let name = std::any::type_name_of_val(&handler);
         let begun = broker.rt.now();
         context.session.login.still_admits(begun)?;
@@ -302,7 +304,8 @@ pub(crate) enum Pending {
 }
 
 impl Pending {
-    /// Whether the request runs without the session's memory, which belongs to one request at a time.
+    /// Whether the request holds memory permits of its own. The others use the session's, which serve one request at a
+    /// time.
     pub(crate) fn has_own_memory(&self) -> bool {
         match self {
             Pending::Ready(_) | Pending::Produce(_) | Pending::Import(_) => true,
@@ -341,7 +344,8 @@ pub(crate) enum Close {
     /// This API or version is not served. Kafka closes the connection, too.
     #[error("{}", not_served(*.key, *.version))]
     NotServed { key: i16, version: i16 },
-    /// Without a response, only the end of its connection makes a producer look for another leader.
+    /// A producer with acks=0 gets no response, so closing its connection is the only way to make it look for another
+    /// leader.
     #[error("a batch with acks=0 was refused: {0}")]
     RefusedWithoutAcks(String),
     #[error("it has sent a request before logging in: this listener needs SASL")]

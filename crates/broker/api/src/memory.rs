@@ -5,8 +5,8 @@
 //! builds that, and answers a repeated name once.
 //! *Not here*: the budgets (`broker::memory`), fetched records (`records::room`), produce requests
 //! (`connection::body`), requests that overlap (`connection::ahead`).
-//! *Why* small amounts are free: only one request of a connection is charged here at a time, so its own share covers
-//! them. Heartbeats and commits therefore never wait for memory.
+//! *Why* small amounts are free: only one request of a connection is charged here at a time, so the memory that is
+//! reckoned for each connection covers them. Heartbeats and commits therefore never wait for memory.
 
 use std::cell::{Cell, RefCell};
 
@@ -36,7 +36,8 @@ impl Held {
         self.decoded.borrow().is_none() && self.response.borrow().is_none()
     }
 
-    /// The request takes more than its entries were charged. A small one stays within its connection's memory.
+    /// Charges `bytes` more to the current request, beyond the estimate from its entries. Does nothing for a small
+    /// request, which holds no permit.
     pub(super) fn add_decoded(&self, bytes: usize) {
         self.decoded.borrow_mut().iter_mut().for_each(|decoded| decoded.resize(decoded.bytes() + bytes));
     }

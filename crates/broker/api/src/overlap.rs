@@ -7,8 +7,8 @@
 //!
 //! *Invariants*: requests take effect in their order, because only one has the turn. A request of any other API starts
 //! when all earlier ones are answered. So does a request that gets no memory here: it stays `Queued`, and runs alone.
-//! *Which APIs*: those whose response the entries of the request pay for, and whose outcome does not depend on whether
-//! earlier requests are durable yet.
+//! *Which APIs*: those for which the memory charged for the request also covers the response, and whose outcome does
+//! not depend on whether earlier requests are durable yet.
 //! *Not here*: the queue and its budget (`connection::ahead`).
 
 use std::cell::Cell;
@@ -19,9 +19,11 @@ use futures_util::FutureExt;
 
 use crate::{Close, EncodedResponse, Handling, Pending, RequestContext};
 
-/// What a call takes on the shard that serves it, while it waits for its flush.
+/// The estimated memory that a request takes on the shard that serves it, while it waits there for a flush.
 const CALL_BYTES: usize = 2 << 10;
 
+/// How far a request has got in the order of its connection: it waits, it is the one that runs, or it has let the next
+/// request start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     Queued,
@@ -33,9 +35,9 @@ pub(crate) enum Stage {
 pub(crate) struct Overlapping {
     stage: Rc<Cell<Stage>>,
     handling: Handling,
-    /// An outcome that was ready before those of earlier requests.
-    early: Option<Result<EncodedResponse, Close>>,
-    /// The memory that it takes from its start until its response is written.
+    /// The request's outcome, if it was ready before the earlier requests were answered.
+    early_outcome: Option<Result<EncodedResponse, Close>>,
+    /// The memory that the request takes from its start until its response is written.
     pub(crate) bytes: usize,
 }
 
@@ -48,14 +50,14 @@ impl Overlapping {
         let stage = Rc::new(Cell::new(Stage::Queued));
         let handling = handle(RequestContext { stage: Some(stage.clone()), ..context });
         let bytes = decoded_bytes + size_of_val(&*handling) + CALL_BYTES;
-        Pending::Overlapping(Box::new(Overlapping { stage, handling, early: None, bytes }))
+        Pending::Overlapping(Box::new(Overlapping { stage, handling, early_outcome: None, bytes }))
     }
 
     pub(crate) fn has_started(&self) -> bool {
         self.stage.get() != Stage::Queued
     }
 
-    /// The caller has taken [`Overlapping::bytes`] from the budgets.
+    /// Lets the request start. The caller must have taken [`Overlapping::bytes`] from the memory budgets.
     pub(crate) fn give_turn(&self) {
         self.stage.set(Stage::HasTurn);
     }
@@ -65,22 +67,23 @@ impl Overlapping {
         if self.stage.get() == Stage::HasTurn
             && let Poll::Ready(outcome) = self.handling.poll_unpin(context)
         {
-            self.early = Some(outcome);
+            self.early_outcome = Some(outcome);
             self.stage.set(Stage::Passed);
         }
         match self.stage.get() {
-            Stage::Passed => Poll::Ready(self.early.as_ref().is_none_or(Result::is_ok)),
+            Stage::Passed => Poll::Ready(self.early_outcome.as_ref().is_none_or(Result::is_ok)),
             Stage::Queued | Stage::HasTurn => Poll::Pending,
         }
     }
 
     pub(crate) fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Result<EncodedResponse, Close>> {
-        self.early.take().map_or_else(|| self.handling.poll_unpin(context), Poll::Ready)
+        self.early_outcome.take().map_or_else(|| self.handling.poll_unpin(context), Poll::Ready)
     }
 }
 
 impl RequestContext {
-    /// Whether the request runs beside others, with memory of its own instead of the session's.
+    /// Whether the request runs concurrently with others of its connection. It then has memory of its own instead of
+    /// the session's.
     pub(crate) fn overlaps(&self) -> bool {
         self.stage.as_ref().is_some_and(|stage| stage.get() != Stage::Queued)
     }

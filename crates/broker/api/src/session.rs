@@ -11,14 +11,14 @@ use model::injected::InjectedFaults;
 use runtime::Rt;
 use security::audit::Event;
 
-use super::account::Account;
+use super::account::ConnectionUsage;
 use super::affinity::Affinity;
 use super::authorize::AllowedTopics;
 use super::memory::Held;
 use super::throttle::Throttle;
 use crate::access::login::Login;
 use crate::broker::Broker;
-use crate::records::fetch::SessionPlace;
+use crate::records::fetch::ConnectionSessions;
 use crate::records::share;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -35,9 +35,9 @@ pub(crate) struct Session {
     principal: OnceCell<Box<str>>,
     pub(crate) login: Login,
     pub(crate) throttle: Throttle,
-    pub(crate) account: Account,
+    pub(crate) account: ConnectionUsage,
     pub(super) allowed_topics: AllowedTopics,
-    pub(super) fetch_session: SessionPlace,
+    pub(super) fetch_session: ConnectionSessions,
     pub(super) share_session: share::SessionPlace,
     pub(crate) held: Held,
     pub(crate) affinity: Affinity,
@@ -47,7 +47,7 @@ pub(crate) struct Session {
     missed_topic_at: Cell<Option<Monotonic>>,
     /// When one of its batches was last refused before any shard saw it.
     refused_batch_at: Cell<Option<Monotonic>>,
-    /// The connection has been idle since then.
+    /// When the connection last made progress. `connections.max.idle.ms` counts from then.
     last_progress: Cell<Monotonic>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Carried {
     principal: OnceCell<Box<str>>,
     login: Login,
     throttle: Throttle,
-    account: Account,
+    account: ConnectionUsage,
     id: OnceCell<Box<str>>,
     refused_batch_at: Cell<Option<Monotonic>>,
 }
@@ -104,7 +104,7 @@ impl Session {
         self.last_progress.set(now);
     }
 
-    /// Awaits work that may outlast `connections.max.idle.ms`. It must fail by itself if it makes no progress.
+    /// Awaits `work`, and keeps the connection from being closed as idle meanwhile. `work` needs a timeout of its own.
     pub(crate) async fn stay_open_during<T>(&self, rt: &Rt, work: impl Future<Output = T>) -> T {
         const INTERVAL: Duration = Duration::from_millis(100);
         let show_progress = async {
@@ -143,7 +143,7 @@ impl Session {
         self.principal.get().map_or(ANONYMOUS, |principal| principal)
     }
 
-    /// `None` without a login.
+    /// The name of the authenticated user, or `None` if the client has not logged in.
     pub(crate) fn user(&self) -> Option<&str> {
         self.principal.get()?.strip_prefix("User:")
     }
@@ -196,15 +196,16 @@ impl Session {
         self.produces_remotely.set(true);
     }
 
-    /// Takes the client id for log lines from the first request.
+    /// Remembers the client id of the connection's first request, for log lines.
     pub(crate) fn on_request(&self, request: &[u8]) {
         let id = || String::from_utf8_lossy(client_id(request).unwrap_or_default());
         self.id.get_or_init(|| id().chars().take(ID_CHARS_MAX).collect());
     }
 }
 
-/// `request` excludes the length prefix. Every supported header starts with the API key, version and correlation id
-/// (8 bytes), followed by the length of the client id (-1 for none) and its text.
+/// Extracts the client id from a request, which is given without its length prefix. Every supported header starts with
+/// the API key, version and correlation id (8 bytes), followed by the length of the client id (-1 for none) and its
+/// text.
 pub(crate) fn client_id(request: &[u8]) -> Option<&[u8]> {
     let (length, text) = request.get(8..)?.split_first_chunk::<2>()?;
     text.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)

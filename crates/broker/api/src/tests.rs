@@ -83,7 +83,8 @@ fn a_metadata_request_creates_a_missing_topic_before_it_is_answered() {
     assert_eq!(rig.controller.asked.get(), 1);
 }
 
-/// The rule passes a topic that exists, and the topic may be deleted during a pause.
+/// Authorization lets a request for an existing topic through, and the topic may be deleted before the handler runs. So
+/// the handler must check the right to create it.
 #[test]
 fn the_handler_of_metadata_creates_no_topic_without_the_right() {
     let rig = Rig::denying_all();

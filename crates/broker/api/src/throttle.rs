@@ -47,7 +47,8 @@ fn pause_max(key: i16) -> Duration {
 pub(crate) struct Throttle {
     known: RefCell<Option<Box<Known>>>,
     paused_until: Cell<Option<Monotonic>>,
-    /// The time in pauses up to `counted_until`, whether the broker or the client itself has waited.
+    /// How long quotas have paused this connection, up to `counted_until`. A pause counts whether the broker enforces
+    /// it or the client waits by itself.
     paused_time: Cell<Duration>,
     counted_until: Cell<Option<Monotonic>>,
     /// The end of the pause that the last fetch has earned.
@@ -144,7 +145,7 @@ impl Throttle {
         }
     }
 
-    /// The time that has passed in pauses since the last call.
+    /// Returns how long quotas have paused this connection since the last call.
     pub(crate) fn take_paused_time(&self, now: Monotonic) -> Duration {
         self.set_pause(self.paused_until.get(), now);
         self.paused_time.take()
@@ -152,7 +153,8 @@ impl Throttle {
 }
 
 impl Arrival<'_> {
-    /// Whether it must wait for the earlier requests. A client could otherwise queue many requests before the first
+    /// Whether the request must wait for the earlier ones. A client could otherwise queue many requests before the
+    /// first
     /// one is charged.
     pub(crate) fn goes_alone(&self) -> bool {
         !self.is_produce() && self.charged_afterwards().next().is_some()

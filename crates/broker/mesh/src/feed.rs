@@ -6,8 +6,9 @@
 //! ```
 //!
 //! *Invariants*: a shard announces a report before any client can learn of the change. So a fetch that waits for the
-//! announced reports sees all that happened before it arrived, and need not ask a shard. Each delivery is paid from the
-//! feed's *credit*, and a subscription ends only once, which bounds the queue of a consumer that stops fetching.
+//! announced reports sees all that happened before it arrived, and need not ask a shard. The queue of a consumer that
+//! stops fetching is bounded: each delivery of records uses up some of the feed's *credit*, a number of bytes that the
+//! connection has reserved, and each subscription reports its end only once.
 //! *Not here*: the shard's subscriptions (`shard::replicas::subscriptions`), the fetch (`api::records::fetch`).
 
 use std::sync::Arc;
@@ -20,30 +21,35 @@ use smallvec::SmallVec;
 use crate::message::{Fetched, Subscriber, SubscriptionId};
 use crate::queue;
 
-/// Beyond this size, the calls that read a response cost little beside its bytes.
+/// The most memory that one feed may reserve for pushed records. For larger responses, asking the shards costs little
+/// compared with handling the bytes.
 pub const CREDIT_BYTES_MAX: usize = 1 << 20;
-/// What a delivery is charged beside its records.
-const DELIVERY_BYTES: usize = 512;
+/// The overhead that each delivery takes from the feed's credit, on top of its records.
+const DELIVERY_OVERHEAD_BYTES: usize = 512;
 
-/// The changes of some subscribed partitions.
+/// What a shard pushes to a consumer's connection: new records of subscribed partitions, and subscriptions that have
+/// ended.
 #[derive(Default)]
 pub struct Report {
-    /// Each continues where the previous one of its subscription has stopped, and reaches the end of the log.
+    /// The new records of each subscription. They continue where its previous delivery stopped, and reach the end of
+    /// the log.
     pub deliveries: Vec<(SubscriptionId, Fetched)>,
-    /// These subscriptions have ended after their deliveries. Only a read can tell more of their partitions.
+    /// The subscriptions that have ended, after any deliveries above. The fetch must read their partitions to learn
+    /// more.
     pub ended: Vec<SubscriptionId>,
     charged_bytes: usize,
 }
 
-enum Post {
+/// What a shard sends through a feed: the promise of a report, or the report itself.
+enum FeedMessage {
     Announcement(ShardId),
     Report(ShardId, Report),
 }
 
-/// The end that the shards share.
+/// The sending end of a consumer's feed, which all shards share.
 pub struct FeedSender {
     pub subscriber: Subscriber,
-    posts: queue::Sender<Post>,
+    messages: queue::Sender<FeedMessage>,
     credit_bytes: AtomicUsize,
     free_bytes: AtomicUsize,
     has_lacked_credit: AtomicBool,
@@ -55,14 +61,16 @@ impl FeedSender {
         self.is_closed.load(Relaxed)
     }
 
-    /// The shard must then send a report without waiting for anything.
+    /// Announces that `shard` will send a report. Fetches wait for it, so the shard must send it without waiting for
+    /// anything.
     pub fn announce(&self, shard: ShardId) {
-        self.posts.send(Post::Announcement(shard), 0);
+        self.messages.send(FeedMessage::Announcement(shard), 0);
     }
 
-    /// Whether the credit probably covers a delivery of this size. If it does not, the feed asks for more.
+    /// Whether the feed's credit probably covers a delivery of this size. If not, this notes the lack, so that the
+    /// connection raises the credit.
     pub fn has_room_for(&self, bytes: usize) -> bool {
-        let has_room = bytes + DELIVERY_BYTES <= self.free_bytes.load(Relaxed);
+        let has_room = bytes + DELIVERY_OVERHEAD_BYTES <= self.free_bytes.load(Relaxed);
         if !has_room && bytes < CREDIT_BYTES_MAX {
             self.has_lacked_credit.store(true, Relaxed);
         }
@@ -71,12 +79,12 @@ impl FeedSender {
 
     /// Adds a delivery to the report. Returns false if the credit does not cover it.
     pub fn deliver(&self, report: &mut Report, id: SubscriptionId, fetched: Fetched) -> bool {
-        let bytes = fetched.held_bytes() + DELIVERY_BYTES;
+        let bytes = fetched.held_bytes() + DELIVERY_OVERHEAD_BYTES;
         let is_paid = self.has_room_for(fetched.held_bytes())
             && self.free_bytes.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok();
         if is_paid {
             report.charged_bytes += bytes;
-            // A first push would make room for four.
+            // Allocate exactly one entry at first. A plain push would allocate four.
             report.deliveries.reserve_exact(usize::from(report.deliveries.is_empty()));
             report.deliveries.push((id, fetched));
         }
@@ -90,37 +98,38 @@ impl FeedSender {
         }
         let bytes: usize = report.deliveries.iter().map(|(_, fetched)| fetched.bytes()).sum();
         let weight = if runs_low || !report.ended.is_empty() { CREDIT_BYTES_MAX } else { bytes.max(1) };
-        self.posts.send(Post::Report(shard, report), weight);
+        self.messages.send(FeedMessage::Report(shard, report), weight);
     }
 }
 
-/// The connection's end. It begins without credit.
+/// The receiving end of a feed, through which shards push new records to a consumer's connection. It begins without
+/// credit, so nothing can be delivered until [`Feed::resize_credit`].
 pub struct Feed {
     sender: Arc<FeedSender>,
-    posts: queue::Receiver<Post>,
+    messages: queue::Receiver<FeedMessage>,
     /// The shards whose announced reports have not arrived.
     announced: SmallVec<[ShardId; 4]>,
 }
 
 impl Feed {
     pub fn new(subscriber: Subscriber) -> Feed {
-        let (sender, posts) = queue::new();
+        let (sender, messages) = queue::new();
         let sender = FeedSender {
             subscriber,
-            posts: sender,
+            messages: sender,
             credit_bytes: 0.into(),
             free_bytes: 0.into(),
             has_lacked_credit: true.into(),
             is_closed: false.into(),
         };
-        Feed { sender: Arc::new(sender), posts, announced: SmallVec::new() }
+        Feed { sender: Arc::new(sender), messages, announced: SmallVec::new() }
     }
 
     pub fn sender(&self) -> &Arc<FeedSender> {
         &self.sender
     }
 
-    /// From now on, no shard begins a subscription.
+    /// Closes the feed, so that no shard begins another subscription for it.
     pub fn close(&self) {
         self.sender.is_closed.store(true, Relaxed);
     }
@@ -134,7 +143,8 @@ impl Feed {
         self.sender.has_lacked_credit.swap(false, Relaxed)
     }
 
-    /// Does nothing if more than `bytes` are in use. The caller pays for the credit.
+    /// Sets the feed's credit to `bytes`, unless deliveries currently use more than that. The caller must have reserved
+    /// the memory.
     pub fn resize_credit(&self, bytes: usize) {
         let resized = |free: usize| (free + bytes).checked_sub(self.credit_bytes());
         if self.sender.free_bytes.fetch_update(Relaxed, Relaxed, resized).is_ok() {
@@ -144,17 +154,19 @@ impl Feed {
 
     /// Waits until `bytes` of records may have arrived, a subscription has ended, or half of the credit is used.
     pub async fn until_it_has(&self, bytes: usize) {
-        // No batch is smaller than its header, so reports without records rarely end the wait.
-        self.posts.until_it_weighs(bytes.clamp(HEADER_BYTES, CREDIT_BYTES_MAX)).await;
+        // Wait for at least a batch header's size, so that reports without records, which weigh 1 each, rarely end the
+        // wait.
+        self.messages.until_it_weighs(bytes.clamp(HEADER_BYTES, CREDIT_BYTES_MAX)).await;
     }
 
-    /// Joins the reports of all changes so far, and calls `on_report` for each. The caller pays for the records from now on.
+    /// Takes all reports that have arrived or were announced, joined into one, and calls `on_report` with the shard of
+    /// each. Their credit is freed, so the caller must account for the records' memory from now on.
     pub async fn take(&mut self, on_report: impl Fn(ShardId)) -> Report {
         let mut all = Report::default();
         self.take_arrived(&mut all, &on_report);
         let mut awaited = self.announced.clone();
         while !awaited.is_empty() {
-            self.posts.until_it_weighs(1).await;
+            self.messages.until_it_weighs(1).await;
             self.take_arrived(&mut all, |shard| {
                 awaited.retain(|other| *other != shard);
                 on_report(shard);
@@ -165,10 +177,10 @@ impl Feed {
     }
 
     fn take_arrived(&mut self, all: &mut Report, mut on_report: impl FnMut(ShardId)) {
-        while let Some(post) = self.posts.take() {
-            match post {
-                Post::Announcement(shard) => self.announced.push(shard),
-                Post::Report(shard, report) => {
+        while let Some(message) = self.messages.take() {
+            match message {
+                FeedMessage::Announcement(shard) => self.announced.push(shard),
+                FeedMessage::Report(shard, report) => {
                     self.announced.retain(|other| *other != shard);
                     all.deliveries.extend(report.deliveries);
                     all.ended.extend(report.ended);

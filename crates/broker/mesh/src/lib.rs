@@ -41,35 +41,39 @@ enum Envelope {
         number: usize,
         request: Request,
         payer: Payer,
-        countdown: Option<Arc<Countdown>>,
+        group_waker: Option<Arc<WakeOnLastReply>>,
     },
     Return {
         number: usize,
         reply: Reply,
     },
-    /// Wakes the executor for the replies that are already in its inbox.
+    /// All calls of a [`CallGroup`] have ended. This wakes the executor for their replies, which are already in its
+    /// inbox.
     AllReturned,
 }
 
-/// Calls whose replies wake the caller's executor once, when all have arrived. Drop this before awaiting them.
-pub struct Together<'a> {
+/// A group of calls whose replies wake the caller's executor only once, when all have arrived. Drop this before
+/// awaiting the replies.
+pub struct CallGroup<'a> {
     mesh: &'a Mesh,
-    countdown: Option<Arc<Countdown>>,
+    group_waker: Option<Arc<WakeOnLastReply>>,
 }
 
-/// Each call of a [`Together`] holds a reference until it has ended, in whatever way.
-struct Countdown {
+/// Wakes the caller of a [`CallGroup`] when its last reference is dropped. Each call holds a reference until it is
+/// answered or dropped.
+struct WakeOnLastReply {
     inbox: queue::Sender<Envelope>,
 }
 
-impl Drop for Countdown {
+impl Drop for WakeOnLastReply {
     fn drop(&mut self) {
         self.inbox.send(Envelope::AllReturned, 1);
     }
 }
 
-impl Together<'_> {
-    /// As [`Mesh::call`]. Keeps `held` until the reply, also if the caller stops waiting.
+impl CallGroup<'_> {
+    /// Like [`Mesh::call`], as part of this group. The permit `held` is kept until the reply arrives, even if the
+    /// caller stops waiting.
     pub fn call<C: Call>(&self, to: Core, call: C, held: Option<Rc<local::Permit>>) -> ReplyFuture<C> {
         let Inner { index, inboxes, calls } = &*self.mesh.0;
         let (sender, receiver) = local::oneshot();
@@ -78,7 +82,7 @@ impl Together<'_> {
             number: calls.borrow_mut().insert(OpenCall { sender, held }),
             request: call.into_request().into(),
             payer: meter::payer(),
-            countdown: self.countdown.clone(),
+            group_waker: self.group_waker.clone(),
         };
         let to = match to {
             Core::Metadata => 0,
@@ -130,7 +134,7 @@ enum ReplyTo {
     /// A task of this executor.
     Here(local::OneshotSender<Reply>),
     /// Another executor, with the index of its inbox and the number that it assigned to the call.
-    There { mesh: Mesh, from: usize, number: usize, countdown: Option<Arc<Countdown>> },
+    There { mesh: Mesh, from: usize, number: usize, group_waker: Option<Arc<WakeOnLastReply>> },
 }
 
 impl Caller {
@@ -144,8 +148,8 @@ impl Caller {
         let reply = C::into_reply(reply);
         match self.0 {
             ReplyTo::Here(sender) => sender.send(reply),
-            ReplyTo::There { mesh, from, number, countdown } => {
-                mesh.0.inboxes[from].send(Envelope::Return { number, reply }, usize::from(countdown.is_none()));
+            ReplyTo::There { mesh, from, number, group_waker } => {
+                mesh.0.inboxes[from].send(Envelope::Return { number, reply }, usize::from(group_waker.is_none()));
             }
         }
     }
@@ -182,18 +186,19 @@ impl Mesh {
         self.together(1).call(to, call, None)
     }
 
-    /// Begins about `count` calls.
-    pub fn together(&self, count: usize) -> Together<'_> {
-        let countdown = (count > 1).then(|| Arc::new(Countdown { inbox: self.0.inboxes[self.0.index].clone() }));
-        Together { mesh: self, countdown }
+    /// Begins a group of about `count` calls, whose replies wake this executor only once.
+    pub fn together(&self, count: usize) -> CallGroup<'_> {
+        let group_waker =
+            (count > 1).then(|| Arc::new(WakeOnLastReply { inbox: self.0.inboxes[self.0.index].clone() }));
+        CallGroup { mesh: self, group_waker }
     }
 
     async fn receive(self, rt: Rt, mut inbox: queue::Receiver<Envelope>, serve: impl Fn(Request, Caller)) {
         loop {
             for _ in 0..limits::MESSAGES_PER_YIELD {
                 match inbox.next().await {
-                    Envelope::Call { from, number, request, payer, countdown } => {
-                        let caller = Caller(ReplyTo::There { mesh: self.clone(), from, number, countdown });
+                    Envelope::Call { from, number, request, payer, group_waker } => {
+                        let caller = Caller(ReplyTo::There { mesh: self.clone(), from, number, group_waker });
                         meter::run(&rt, payer, || serve(request, caller));
                     }
                     Envelope::Return { number, reply } => {

@@ -121,7 +121,8 @@ calls! {
         AcquireShares(AcquireShares) -> Vec<Result<Acquired, ShareError>>,
         /// Reply when the session may acquire records or would get an error, or when the caller has stopped waiting.
         AwaitShares(AwaitShares) -> (),
-        /// `None`: a partition has an error, which [`AcquireShares`] reports.
+        /// Estimate the bytes that a share session could acquire. `None`: a partition has an error, which
+        /// [`AcquireShares`] reports.
         MeasureShares(MeasureShares) -> Option<usize>,
         ProlongShares(ProlongShares) -> (),
         /// Release a share session's records, and reply when that is stored or has failed.
@@ -198,7 +199,7 @@ calls! {
         Connection(ClientConnection) -> Option<(model::ShardId, ClientConnection)>,
         /// Whether the shard has room for a connection of a shard with this load.
         HasRoom(CoreLoad) -> bool,
-        /// Close connections that delay their logins, and report how many.
+        /// Close connections that are slow to log in, to make room for new ones, and report the number closed.
         MakeRoom(MakeRoom) -> usize,
         /// Report what the shard's clients have done since the last such request.
         TakeTally(TakeTally) -> crate::tally::ShardTally,
@@ -320,7 +321,8 @@ pub type GroupRequest =
 /// See [`ShardRequest::ListGroups`].
 pub struct ListGroups;
 
-/// See [`ShardCoreRequest::MakeRoom`]. It names the connections that have reached their limit.
+/// Asks a shard to close connections that are slow to log in. The variant says which limit of connections is reached,
+/// and so among which connections to choose.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MakeRoom {
     InBroker,
@@ -328,7 +330,7 @@ pub enum MakeRoom {
     ForAddress(IpAddr),
 }
 
-/// See [`ShardCoreRequest::TakeTally`].
+/// Asks a shard for the usage of its clients since the last such request.
 pub struct TakeTally;
 
 /// One list for each partition of `__consumer_offsets`.

@@ -14,17 +14,18 @@ use futures_util::task::AtomicWaker;
 
 pub(crate) struct Sender<T> {
     items: mpsc::Sender<(T, u64)>,
-    scale: Arc<Scale>,
+    threshold: Arc<WakeThreshold>,
 }
 
 pub(crate) struct Receiver<T> {
     items: mpsc::Receiver<(T, u64)>,
-    scale: Arc<Scale>,
+    threshold: Arc<WakeThreshold>,
     taken_weight: u64,
 }
 
+/// The total weight that was sent, and the total at which the receiver wants to be woken.
 #[derive(Default)]
-struct Scale {
+struct WakeThreshold {
     sent_weight: AtomicU64,
     wake_at: AtomicU64,
     waker: AtomicWaker,
@@ -32,14 +33,15 @@ struct Scale {
 
 pub(crate) fn new<T>() -> (Sender<T>, Receiver<T>) {
     let (sender, receiver) = mpsc::channel();
-    let scale = Arc::<Scale>::default();
-    (Sender { items: sender, scale: scale.clone() }, Receiver { items: receiver, scale, taken_weight: 0 })
+    let threshold = Arc::<WakeThreshold>::default();
+    (Sender { items: sender, threshold: threshold.clone() }, Receiver { items: receiver, threshold, taken_weight: 0 })
 }
 
 impl<T> Sender<T> {
-    /// Drops the item if the receiver is gone.
+    /// Queues `item`, and wakes the receiver if the weight that it waits for is reached. Drops the item if the receiver
+    /// is gone.
     pub(crate) fn send(&self, item: T, weight: usize) {
-        let Scale { sent_weight, wake_at, waker } = &*self.scale;
+        let WakeThreshold { sent_weight, wake_at, waker } = &*self.threshold;
         let weight = weight as u64;
         let is_queued = self.items.send((item, weight)).is_ok();
         if is_queued && weight > 0 && sent_weight.fetch_add(weight, SeqCst) + weight >= wake_at.load(SeqCst) {
@@ -50,12 +52,12 @@ impl<T> Sender<T> {
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Sender<T> {
-        Sender { items: self.items.clone(), scale: self.scale.clone() }
+        Sender { items: self.items.clone(), threshold: self.threshold.clone() }
     }
 }
 
 impl<T> Receiver<T> {
-    /// Items without weight do not end the wait.
+    /// Returns the next item, and waits if there is none. An item of weight 0 does not end that wait.
     pub(crate) async fn next(&mut self) -> T {
         loop {
             match self.take() {
@@ -71,9 +73,9 @@ impl<T> Receiver<T> {
         Some(item)
     }
 
-    /// Waits until the items in the queue weigh at least this much.
+    /// Waits until the weights of the queued items add up to at least `weight`.
     pub(crate) async fn until_it_weighs(&self, weight: usize) {
-        let Scale { sent_weight, wake_at, waker } = &*self.scale;
+        let WakeThreshold { sent_weight, wake_at, waker } = &*self.threshold;
         let awaited = self.taken_weight + weight as u64;
         poll_fn(|context| {
             waker.register(context.waker());
@@ -86,8 +88,8 @@ impl<T> Receiver<T> {
 
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
-        // The waker would keep the receiver's task alive for as long as a sender lives.
-        self.scale.waker.take();
+        // Drop the waker, which would keep the receiver's task alive for as long as a sender lives.
+        self.threshold.waker.take();
     }
 }
 

@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 
 use extensions::load::{Client, Usage};
 
-/// Of one shard, between two collections.
+/// The usage of one shard's clients between two collections by the admin thread.
 pub type ShardTally = Tally<256>;
 pub type BrokerTally = Tally<1024>;
 
+/// The usage of each client, in at most `ROWS_MAX` rows. The least busy clients are merged to stay within that.
 #[derive(Clone, Default)]
 pub struct Tally<const ROWS_MAX: usize> {
     rows: BTreeMap<Client, Usage>,
@@ -37,12 +38,13 @@ impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
         &self.rows
     }
 
-    /// What no row has.
+    /// The summed usage of the clients that have no row.
     pub fn others(&self) -> Usage {
         self.others
     }
 
-    /// Frees at least a quarter of the rows, so that the cost is spread over many new clients.
+    /// Merges the least busy rows. It frees at least a quarter of all rows, so that its cost is spread over many new
+    /// clients.
     fn make_room(&mut self) {
         let mut by_address = BTreeMap::<Client, Usage>::new();
         for (client, usage) in keep_busiest(&mut self.rows, ROWS_MAX / 2) {
@@ -55,7 +57,8 @@ impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
     }
 }
 
-/// Returns the other rows. A row counts by its largest share in any figure by which an operator can sort.
+/// Keeps the `count` busiest rows, and returns the others. A row is ranked by its largest fraction of the total in any
+/// figure by which an operator can sort.
 fn keep_busiest(rows: &mut BTreeMap<Client, Usage>, count: usize) -> Vec<(Client, Usage)> {
     let figures = |it: &Usage| [it.produced_bytes, it.consumed_bytes, it.requests, it.throttled_seconds];
     let mut total = Usage::default();

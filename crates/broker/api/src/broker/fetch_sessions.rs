@@ -1,8 +1,9 @@
 //! The memory budget for the fetch sessions and the share sessions of one shard's connections.
 //!
 //! *Why* no session is evicted for a new one: each session ends with its connection. An ordinary consumer works without
-//! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free. What no client
-//! has asked for has a budget of its own, `fetch_feeds`, so that it displaces neither.
+//! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free. Unnamed sessions and the
+//! credit of feeds, which no client has asked for, have a separate budget (`fetch_feeds`), so that they cannot displace
+//! either kind of session.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -23,7 +24,8 @@ struct Budget {
 pub(crate) enum SessionKind {
     Fetch,
     Share,
-    /// An unnamed fetch session, or the credit of a feed. Both only save processor time.
+    /// Memory that only saves processor time: a fetch session that the client has not asked for, or the credit for
+    /// records that shards push to a consumer's connection.
     Optional,
 }
 
@@ -54,7 +56,7 @@ impl FetchSessions {
         })
     }
 
-    /// What is left for [`SessionKind::Optional`].
+    /// The free bytes in the budget for [`SessionKind::Optional`].
     pub(crate) fn spare_bytes(&self) -> usize {
         self.bytes_max(SessionKind::Optional).saturating_sub(self.0.optional_bytes.get())
     }

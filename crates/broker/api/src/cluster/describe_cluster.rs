@@ -80,15 +80,15 @@ pub(crate) async fn troubles(context: &RequestContext, _: &[u8]) -> Result<Bytes
 
 /// The lag of the groups that this broker coordinates.
 pub(crate) async fn lags(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
-    pass_on(context, question, &context.broker.admin.lags).await
+    ask_admin_thread(context, question, &context.broker.admin.lags).await
 }
 
-/// This broker's counters, and its busiest clients, topics and shards.
+/// Answers a client's question for this broker's load: its counters, and its busiest clients, topics and shards.
 pub(crate) async fn load(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
-    pass_on(context, question, &context.broker.admin.loads).await
+    ask_admin_thread(context, question, &context.broker.admin.loads).await
 }
 
-async fn pass_on<Q: DeserializeOwned>(
+async fn ask_admin_thread<Q: DeserializeOwned>(
     context: &RequestContext,
     question: &[u8],
     calls: &Calls<Q, Bytes>,

@@ -13,7 +13,8 @@ use super::responses::{InFlight, RequestPermits};
 use crate::broker::Broker;
 use crate::{Close, EncodedResponse, Pending};
 
-/// Gives a request the turn, if it can overlap with others and there is memory for that. Returns whether it has started.
+/// Starts a queued request, if its API may run concurrently with earlier requests and there is spare memory for it.
+/// Returns whether the request has started, now or earlier.
 pub(super) fn try_start(broker: &Broker, connection: &Connection, request: &mut InFlight) -> bool {
     let InFlight { pending: Pending::Overlapping(request), held: RequestPermits { overlap, .. } } = request else {
         return false;
@@ -29,7 +30,8 @@ pub(super) fn try_start(broker: &Broker, connection: &Connection, request: &mut 
     request.has_started()
 }
 
-/// Waits for the response to the oldest request that is not written, and meanwhile starts those that may follow it.
+/// Waits for the response to the connection's oldest unanswered request. Meanwhile it starts the following requests, as
+/// far as they may run concurrently.
 pub(super) async fn respond(
     broker: &Broker,
     connection: &Connection,
@@ -43,7 +45,7 @@ pub(super) async fn respond(
         responses.on_passed();
     }
     let start_others = async {
-        // The oldest request has left the queue.
+        // `passed` counts the oldest request too, which is no longer in the queue. Hence the `- 1`.
         while run_turn(broker, connection, responses.passed() - 1).await {
             responses.on_passed();
             broker.rt.yield_if_needed().await;
@@ -53,7 +55,8 @@ pub(super) async fn respond(
     or(oldest, start_others).await
 }
 
-/// Runs the request at this index of the queue. Returns whether it has passed the turn on. It may be cancelled.
+/// Runs the request at `index` of the queue until the next request may start. Returns false if the next one must wait
+/// for the earlier responses instead. It is safe to cancel this future.
 async fn run_turn(broker: &Broker, connection: &Connection, index: usize) -> bool {
     let responses = &connection.responses;
     responses.until_queued(index).await;

@@ -1,8 +1,8 @@
 //! Authenticates a new connection: the TLS handshake and the SASL login, before the first ordinary request.
 //!
-//! *Invariants*: a client that is not known yet gets little: a few small requests one at a time, ten seconds for each,
-//! and a budget that known clients do not depend on.
-//! *Not here*: how that time is counted, and which connections give way to others (`newcomers`).
+//! *Invariants*: a client that has not authenticated gets few resources: a few small requests one at a time, ten
+//! seconds for each, and a memory budget apart from that of authenticated clients.
+//! *Not here*: how that time is counted, and which connections are closed to make room for others (`newcomers`).
 
 use std::io;
 use std::rc::Rc;
@@ -17,16 +17,17 @@ use runtime::Urgency;
 use runtime::local::Permit;
 
 use super::newcomers::{Newcomer, Newcomers};
-use super::{Closed, Connection};
+use super::{CloseCause, Connection};
 use crate::access::login;
 use crate::broker::Broker;
 use crate::{Close, CloseAfter, Session};
 
 const REQUESTS_MAX: usize = 8;
-/// A request up to this size fits the buffer that every connection has.
-const SMALL_BYTES_MAX: usize = 4 << 10;
+/// A login request up to this size needs no memory budget, because it fits the buffer that every connection has.
+const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
 
-/// Returns the connection's streams once its client is known; `None`: it must be closed.
+/// Runs the TLS handshake and the SASL login that the listener requires, and returns the connection's streams. Returns
+/// `None` if the connection must be closed.
 pub(super) async fn admit(
     broker: &Rc<Broker>,
     newcomers: &Newcomers,
@@ -46,13 +47,13 @@ pub(super) async fn admit(
         }
         Ok(Some((frames, write)))
     };
-    let late = async { Err(newcomer.until_late().await) };
+    let timed_out = async { Err(newcomer.until_timed_out().await) };
     let ended = async {
         or(connection.end.notified(), connection.responses.reading_stopped()).await;
         Ok(None)
     };
     // Boxed, so that a connection does not keep this much state for its whole life.
-    let outcome = Box::pin(or(ended, or(admitted, late))).await;
+    let outcome = Box::pin(or(ended, or(admitted, timed_out))).await;
     outcome.inspect_err(|why| connection.on_closed(broker, why)).ok()?
 }
 
@@ -63,7 +64,7 @@ async fn log_in(
     sasl: &Sasl,
     frames: &mut FrameReader,
     write: &mut WriteHalf,
-) -> Result<(), Closed> {
+) -> Result<(), CloseCause> {
     let client_left = || FrameError::Io(io::ErrorKind::UnexpectedEof.into());
     for _ in 0..REQUESTS_MAX {
         let bytes = frames.next_length().await?.ok_or_else(client_left)?;
@@ -77,23 +78,26 @@ async fn log_in(
         if !session.login.expects_bare_token() && bytes >= 2 {
             let key = frames.peek(2).await?.get_i16();
             if sasl.kerberos.is_some() && key.to_be_bytes()[0] == gssapi::FIRST_BYTE {
-                // Kafka before 4.0 takes a ticket without SaslHandshake, and Sarama relies on that.
+                // Kafka before 4.0 accepts a Kerberos ticket without a SaslHandshake before it, and Sarama relies on
+                // that.
                 session.login.begin(&broker.rt, sasl, Mechanism::Gssapi.name(), true).map_err(|_| Close::NoLogin)?;
             } else {
                 session.login.admits(key, &broker.rt)?;
             }
         }
         let (frame, held) = read_body(newcomer, frames, bytes).await?;
-        let excuse = newcomer.excuse();
+        let timeout_pause = newcomer.pause_timeout();
         let answered = async { Some(respond(broker, session, sasl, frame).await) };
-        // A client that has given up must keep neither its place, nor its job in front of those of other clients.
+        // Notice a client that disconnects while it waits, so that its connection slot is freed and its queued job does
+        // not delay other logins.
         let abandoned = async {
-            frames.until_ended(SMALL_BYTES_MAX).await;
-            // Leaving must not let a client guess passwords faster.
+            frames.until_ended(SMALL_REQUEST_BYTES_MAX).await;
+            // After a wrong password, wait out the delay even so. Otherwise a client could guess passwords faster by
+            // reconnecting.
             if session.login.was_rejected() { pending().await } else { None }
         };
         let (response, close_after) = or(answered, abandoned).await.ok_or_else(client_left)??;
-        drop((held, excuse));
+        drop((held, timeout_pause));
         let slices = Vec::from_iter(response.iter().map(|piece| &piece[..]));
         write.write_all_vectored(&slices).await.map_err(FrameError::Io)?;
         if close_after != CloseAfter::No {
@@ -111,11 +115,11 @@ async fn read_body(
     frames: &mut FrameReader,
     bytes: usize,
 ) -> Result<(Bytes, Option<Permit>), FrameError> {
-    if bytes <= SMALL_BYTES_MAX {
+    if bytes <= SMALL_REQUEST_BYTES_MAX {
         return Ok((frames.body(bytes).await?, None));
     }
-    // A length alone claims nothing.
-    frames.peek(SMALL_BYTES_MAX).await?;
+    // Wait for the first bytes of the body, so that a client cannot reserve memory just by sending a large length.
+    frames.peek(SMALL_REQUEST_BYTES_MAX).await?;
     let held = newcomer.admit_large(bytes).await;
     let frame = frames.body(bytes).await?;
     newcomer.on_complete();
@@ -127,22 +131,24 @@ fn framed((read, write): (ReadHalf, WriteHalf)) -> (FrameReader, WriteHalf) {
     (FrameReader::new(read, usize::MAX), write)
 }
 
-/// Does nothing on a listener without TLS. On one without SASL, the client's certificate names its user.
+/// Performs the TLS handshake, if the listener has TLS. On a listener without SASL, it also logs the client in as the
+/// user that its certificate names.
 async fn shake_hands(
     broker: &Broker,
     newcomer: &Newcomer<'_>,
     session: &Session,
     halves: (ReadHalf, WriteHalf),
-) -> Result<(ReadHalf, WriteHalf), Closed> {
+) -> Result<(ReadHalf, WriteHalf), CloseCause> {
     let Some((config, rules)) = broker.security.tls(session.listener) else { return Ok(halves) };
     let fail = |user: Option<&str>, reason: &str| {
         session.on_failed_login(broker, user, reason);
-        Closed::from(Close::LoginFailed)
+        CloseCause::from(Close::LoginFailed)
     };
     let admit = async |step| newcomer.admit_step(step).await;
     let (read, write, certificate) =
         tls::accept(&broker.rt, halves, config, Urgency::Client, admit).await.map_err(|error| {
-            // A load balancer's check connects and leaves.
+            // Only invalid TLS data counts as a failed login. Other errors may be a load balancer's health check, which
+            // connects and leaves.
             if error.kind() == io::ErrorKind::InvalidData {
                 let words = match tls::HandshakeError::of(&error) {
                     Some(tls::HandshakeError::Tls(cause)) => ::tls::explain(cause),
@@ -168,7 +174,8 @@ async fn shake_hands(
     Ok((read, write))
 }
 
-/// Answers a request, or a bare token, which can only be refused by closing the connection.
+/// Answers one message of a login: a Kafka request, or a SASL token without a Kafka header. The only way to refuse such
+/// a bare token is to close the connection.
 async fn respond(
     broker: &Rc<Broker>,
     session: &Rc<Session>,
@@ -178,7 +185,8 @@ async fn respond(
     if session.login.expects_bare_token() {
         let token = login::step(broker, session, sasl, frame).await?.map_err(|_| Close::LoginFailed)?.token;
         if session.login.is_granted_by(Mechanism::Gssapi) {
-            // The client would take even an empty token for the response to its first request.
+            // Send nothing after GSSAPI's last step: the client would take even an empty token for the response to its
+            // first request.
             return Ok((Vec::new(), CloseAfter::No));
         }
         return Ok((vec![Bytes::copy_from_slice(&(token.len() as u32).to_be_bytes()), token.into()], CloseAfter::No));

@@ -18,7 +18,7 @@ use runtime::Rt;
 use runtime::local::{Budget, Permit};
 
 use crate::connection::patience::{Delay, Patience};
-use crate::connection::{Closed, Connection};
+use crate::connection::{CloseCause, Connection};
 
 /// About 30 partitions.
 const LONE_DECODED_BYTES_MAX: usize = 16 << 10;
@@ -73,7 +73,7 @@ impl RequestMemory {
         connection: &Connection,
         frames: &mut FrameReader,
         (is_produce, bytes): (bool, usize),
-    ) -> Result<Option<Permit>, Closed> {
+    ) -> Result<Option<Permit>, CloseCause> {
         if bytes <= frames.room_for(bytes) {
             frames.peek(bytes).await?;
             return Ok(None);
@@ -135,7 +135,7 @@ impl RequestMemory {
         connection: &Connection,
         frames: &mut FrameReader,
         bytes: usize,
-    ) -> Result<Permit, Closed> {
+    ) -> Result<Permit, CloseCause> {
         let mut permit = self.arriving.acquire(bytes).await;
         frames.reserve(bytes);
         let is_late = async {
@@ -162,7 +162,7 @@ impl RequestMemory {
         frames: &mut FrameReader,
         bytes: usize,
         held: Option<&Permit>,
-    ) -> Result<(), Closed> {
+    ) -> Result<(), CloseCause> {
         let is_wanted = || held.is_some_and(|held| held.wanted_bytes() > 0);
         while frames.buffered() < bytes {
             let next = bytes.min(frames.buffered() + limits::REQUEST_PIECE_BYTES);
@@ -171,10 +171,10 @@ impl RequestMemory {
                 if is_wanted() {
                     self.patience.run_out(rt.now());
                 }
-                Err(Closed::TooSlow)
+                Err(CloseCause::TooSlow)
             };
             let ends = or(is_late, self.patience.ends(rt, Delay::Sending, is_wanted, || 0));
-            or(async { frames.peek(next).await.map(drop).map_err(Closed::from) }, ends).await?;
+            or(async { frames.peek(next).await.map(drop).map_err(CloseCause::from) }, ends).await?;
             connection.on_progress(rt);
         }
         Ok(())

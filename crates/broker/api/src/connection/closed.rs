@@ -1,6 +1,7 @@
 //! Why the broker closes a connection, for its log and its metrics.
 //!
-//! *Invariants*: a connection is counted once, for the first reason. One that its client has ended is not counted.
+//! *Invariants*: the metrics count a closed connection once, under the first reason. They do not count a connection
+//! that its client has closed.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::broker::Broker;
 
 /// Why the broker closes a connection before the client disconnects.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Closed {
+pub(super) enum CloseCause {
     /// The socket failed, or the received bytes are not a valid frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
@@ -44,63 +45,66 @@ pub(super) enum Closed {
     Idle,
 }
 
-impl Closed {
-    /// `None`: the client or the network has ended the connection.
+impl CloseCause {
+    /// The label under which the metrics count this close. `None` if the client or the network has ended the
+    /// connection.
     fn reason(&self) -> Option<CloseReason> {
         Some(match self {
-            // TLS reports a bad record as invalid data.
-            Closed::Frame(FrameError::Io(error)) if error.kind() != ErrorKind::InvalidData => return None,
-            Closed::Frame(FrameError::Io(_) | FrameError::Negative(_))
-            | Closed::OtherProtocol(_)
-            | Closed::Request(Close::Malformed { .. } | Close::NoHeader(_) | Close::NotServed { .. }) => {
+            // An I/O error is the network's doing, except for `InvalidData`, with which TLS reports a bad record.
+            CloseCause::Frame(FrameError::Io(error)) if error.kind() != ErrorKind::InvalidData => return None,
+            CloseCause::Frame(FrameError::Io(_) | FrameError::Negative(_))
+            | CloseCause::OtherProtocol(_)
+            | CloseCause::Request(Close::Malformed { .. } | Close::NoHeader(_) | Close::NotServed { .. }) => {
                 CloseReason::InvalidRequest
             }
-            Closed::Frame(FrameError::TooLarge { .. })
-            | Closed::Request(Close::TooManyEntries { .. })
-            | Closed::TooLarge { .. } => CloseReason::RequestTooLarge,
-            Closed::Request(Close::RefusedWithoutAcks(_)) => CloseReason::BatchRefused,
-            Closed::Request(Close::NoLogin | Close::LoginFailed) => CloseReason::LoginFailed,
-            Closed::Request(Close::LoginExpired) => CloseReason::LoginExpired,
-            Closed::Request(Close::TooManyLogins) => CloseReason::TooManyLogins,
-            Closed::Request(Close::Stopping) => CloseReason::Stopping,
-            Closed::Request(Close::Stale | Close::Redirected) => CloseReason::Redirected,
-            Closed::Request(Close::Encode(_)) => CloseReason::InternalError,
-            Closed::TooSlow => CloseReason::RequestTooSlow,
-            Closed::HoldsMemory(_) => CloseReason::HoldsMemory,
-            Closed::NoLoginInTime(_) => CloseReason::LoginTooSlow,
-            Closed::Displaced(_) => CloseReason::LoginDisplaced,
-            Closed::Idle => CloseReason::Idle,
+            CloseCause::Frame(FrameError::TooLarge { .. })
+            | CloseCause::Request(Close::TooManyEntries { .. })
+            | CloseCause::TooLarge { .. } => CloseReason::RequestTooLarge,
+            CloseCause::Request(Close::RefusedWithoutAcks(_)) => CloseReason::BatchRefused,
+            CloseCause::Request(Close::NoLogin | Close::LoginFailed) => CloseReason::LoginFailed,
+            CloseCause::Request(Close::LoginExpired) => CloseReason::LoginExpired,
+            CloseCause::Request(Close::TooManyLogins) => CloseReason::TooManyLogins,
+            CloseCause::Request(Close::Stopping) => CloseReason::Stopping,
+            CloseCause::Request(Close::Stale | Close::Redirected) => CloseReason::Redirected,
+            CloseCause::Request(Close::Encode(_)) => CloseReason::InternalError,
+            CloseCause::TooSlow => CloseReason::RequestTooSlow,
+            CloseCause::HoldsMemory(_) => CloseReason::HoldsMemory,
+            CloseCause::NoLoginInTime(_) => CloseReason::LoginTooSlow,
+            CloseCause::Displaced(_) => CloseReason::LoginDisplaced,
+            CloseCause::Idle => CloseReason::Idle,
         })
     }
 }
 
 impl Connection {
     /// Ends the connection, whatever it is doing.
-    pub(super) fn close(&self, broker: &Broker, why: &Closed) {
+    pub(super) fn close(&self, broker: &Broker, why: &CloseCause) {
         self.on_closed(broker, why);
         self.end();
     }
 
     /// Counts and logs why the connection is closed. Uses debug level unless the operator or the client's owner can act.
-    pub(super) fn on_closed(&self, broker: &Broker, why: &Closed) {
+    pub(super) fn on_closed(&self, broker: &Broker, why: &CloseCause) {
         if !self.is_closing.replace(true)
             && let Some(reason) = why.reason()
         {
             broker.metrics.connections_closed.of(reason).add(1);
         }
         match why {
-            Closed::Frame(FrameError::Io(_))
-            | Closed::Request(Close::Stopping | Close::Stale | Close::Redirected | Close::LoginFailed)
-            | Closed::Idle => tracing::debug!("closed the connection of {}: {why}", self.session),
-            Closed::Request(Close::Encode(_)) => tracing::error!("closed the connection of {}: {why}", self.session),
-            Closed::Frame(_)
-            | Closed::Request(_)
-            | Closed::TooLarge { .. }
-            | Closed::OtherProtocol(_)
-            | Closed::TooSlow
-            | Closed::HoldsMemory(_)
-            | Closed::NoLoginInTime(_)
-            | Closed::Displaced(_) => {
+            CloseCause::Frame(FrameError::Io(_))
+            | CloseCause::Request(Close::Stopping | Close::Stale | Close::Redirected | Close::LoginFailed)
+            | CloseCause::Idle => tracing::debug!("closed the connection of {}: {why}", self.session),
+            CloseCause::Request(Close::Encode(_)) => {
+                tracing::error!("closed the connection of {}: {why}", self.session)
+            }
+            CloseCause::Frame(_)
+            | CloseCause::Request(_)
+            | CloseCause::TooLarge { .. }
+            | CloseCause::OtherProtocol(_)
+            | CloseCause::TooSlow
+            | CloseCause::HoldsMemory(_)
+            | CloseCause::NoLoginInTime(_)
+            | CloseCause::Displaced(_) => {
                 broker.metrics.connection_refused_request();
                 if let Some(left_out) = broker.closing_lines.admit(broker.rt.now()) {
                     tracing::info!("closed the connection of {}: {why}{left_out}", self.session);

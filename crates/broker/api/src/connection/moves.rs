@@ -98,7 +98,8 @@ impl Connections {
 
 /// Called after each request. Returns whether another shard has agreed to take the connection.
 pub(super) fn is_due(broker: &Rc<Broker>, connections: &Rc<Connections>, connection: &Rc<Connection>) -> bool {
-    let (stage, now) = (&connection.departure.stage, connection.session.last_progress());
+    let stage = &connection.departure.stage;
+    let now = connection.session.last_progress();
     match stage.get() {
         Stage::StaysUntil(time) if now >= time => stage.set(Stage::StaysUntil(now.after(FAVOURITE_TIME))),
         stage => return matches!(stage, Stage::Leaves(_)),
@@ -152,8 +153,10 @@ fn unbind(
     write: WriteHalf,
 ) -> Option<ClientConnection> {
     let Connection { session, opened, .. } = Rc::into_inner(connection)?;
-    let (session, (read, received)) = (Rc::into_inner(session)?, frames.into_parts());
-    let (accepted, listener) = (Accepted::unbind(read, write).ok()?, session.listener);
+    let session = Rc::into_inner(session)?;
+    let (read, received) = frames.into_parts();
+    let accepted = Accepted::unbind(read, write).ok()?;
+    let listener = session.listener;
     let moving = Moving { session: session.carry(broker.config.injected), received, opened, from: broker.shard.cx.id };
     Some(ClientConnection { accepted, listener, moving: Some(Box::new(moving)) })
 }

@@ -1,9 +1,11 @@
-//! The connections of a shard that have not logged in yet: what they may hold, and which of them give way to others.
+//! The connections of a shard that have not logged in yet (*newcomers*): what they may hold, and which of them are
+//! closed to make room for others.
 //!
-//! *Invariants*: a newcomer is judged by its *delay*, the time for which it has kept the broker waiting. Time in the
-//! broker's queues does not count, and a trickle of bytes takes nothing back. A newcomer gives way only when another
-//! client lacks what it holds: a place within the limits of connections, or memory for a large message.
-//! *Why* their number has no limit of its own: after a restart, every client is a newcomer.
+//! *Invariants*: a newcomer is judged by its *delay*, the total time for which the broker has waited for it. Time in
+//! the broker's own queues does not count, and sending a trickle of bytes does not reset the delay. A newcomer is
+//! closed only when another client needs what it holds: a slot within the limits of connections, or memory for a large
+//! message.
+//! *Why* the number of newcomers has no limit of its own: after a restart, every client is one.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
@@ -16,66 +18,77 @@ use model::Monotonic;
 use net::stream::tls::Step;
 use runtime::local::{Budget, Permit};
 
-use super::{Closed, Connection};
+use super::{CloseCause, Connection};
 use crate::broker::Broker;
 
-/// The time for each step of a login. A machine that starts thousands of clients is slow, but makes progress.
+/// The time that a client gets for each step of its login. The limit is not on the whole login, because a machine that
+/// starts thousands of clients is slow but makes progress.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
-/// A newcomer with this delay gives up its place to a client that would be refused.
+/// A connection that has kept the broker waiting this long during its login may be closed, if another client needs its
+/// slot or its memory.
 const STALLED_DELAY: Duration = Duration::from_secs(1);
-/// Newcomers beyond this number do so with any delay, or else a fast flood could hold all places.
+/// At most this many connections that are logging in are safe from being closed for a new client. The slowest beyond
+/// that number are closed however short their delay, or else a fast flood could hold all connection slots.
 const PROTECTED_MAX: usize = 1024;
-/// How many give way at once, so that a flood does not cause a search for each connection.
+/// The most connections that one call of `make_room` closes. Closing several at once saves a search for each new
+/// connection during a flood.
 const DISPLACED_MAX: usize = 64;
-/// Further waits for the broker count as delay, and not as steps: a client could cause one with every byte.
-const EXCUSES_MAX: usize = 16;
+/// How many times a login's clock may be paused while the client waits for the broker. Further waits count against the
+/// client, which could otherwise restart its step's timeout with every byte.
+const TIMEOUT_PAUSES_MAX: usize = 16;
 /// How many new TLS handshakes may be queued for the helper threads. Logins that have begun wait only behind these, so
 /// in a storm they finish one after another, instead of all running into their clients' timeouts together.
 const NEW_HANDSHAKES_MAX: usize = 16;
-/// The memory for messages that exceed their connections' own.
+/// The shard's memory for handshakes and login requests that do not fit the buffer of their connection.
 const LARGE_BYTES_MAX: usize = 4 << 20;
-/// A large handshake claims the most that it can need. If claims grew, their holders could all wait for each other.
+/// The memory that a large TLS handshake reserves, which is the most that it can need. If reservations grew step by
+/// step, their holders could deadlock.
 const LARGE_HANDSHAKE_BYTES: usize = 104 << 10;
-/// How often the next large message looks for memory.
-const CLAIM_INTERVAL: Duration = Duration::from_millis(2);
+/// How often a large login message that waits for memory checks again.
+const RESERVE_RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
+/// The connections of one shard that have not finished their TLS handshake and SASL login.
 pub(super) struct Newcomers {
-    /// By the number of their arrival.
+    /// The connections, keyed by a number that rises with each arrival.
     entries: RefCell<BTreeMap<u64, Rc<Entry>>>,
     arrivals: Cell<u64>,
     new_handshakes: Budget,
-    /// The sizes of the large messages that have memory and are still arriving, by the keys of `entries`.
-    incomplete: RefCell<BTreeMap<u64, usize>>,
+    /// The sizes of the large messages that have reserved memory and are still arriving, keyed like `entries`.
+    incomplete_messages: RefCell<BTreeMap<u64, usize>>,
     large_bytes: Budget,
-    /// Only one large message at a time waits for memory, so that those behind it displace no connection.
-    large_turn: Budget,
+    /// A lock that lets only one large message at a time wait for memory, so that those queued behind it close no
+    /// connections.
+    large_message_lock: Budget,
 }
 
 struct Entry {
     connection: Rc<Connection>,
-    /// The time that it has waited for the broker, without the present wait.
-    excused: Cell<Duration>,
-    excused_since: Cell<Option<Monotonic>>,
+    /// The total time for which the client has waited for the broker, without the current wait.
+    paused_time: Cell<Duration>,
+    /// When the client's current wait for the broker began; `None` while the broker waits for the client.
+    paused_since: Cell<Option<Monotonic>>,
 }
 
-/// A connection's part in [`Newcomers`], until this is dropped.
+/// Registers a connection in [`Newcomers`] until this is dropped.
 pub(super) struct Newcomer<'a> {
     broker: &'a Broker,
     all: &'a Newcomers,
     number: u64,
     entry: Rc<Entry>,
-    excuses: Cell<usize>,
-    /// Its delay when it last completed a step.
+    timeout_pauses: Cell<usize>,
+    /// The connection's delay (the time for which the broker has waited for it) when it last completed a step of its
+    /// login.
     delay_at_step: Cell<Duration>,
 }
 
-/// The newcomer waits for the broker until this is dropped.
-pub(super) struct Excuse<'a>(&'a Newcomer<'a>);
+/// Stops a login's timeout until this is dropped, because the client is waiting for the broker.
+pub(super) struct TimeoutPause<'a>(&'a Newcomer<'a>);
 
 impl Entry {
+    /// The total time for which the broker has waited for this client since it connected.
     fn delay(&self, now: Monotonic) -> Duration {
-        let until = self.excused_since.get().unwrap_or(now);
-        until.since(self.connection.opened).saturating_sub(self.excused.get())
+        let until = self.paused_since.get().unwrap_or(now);
+        until.since(self.connection.opened).saturating_sub(self.paused_time.get())
     }
 
     fn is_among(&self, among: MakeRoom) -> bool {
@@ -93,20 +106,21 @@ impl Newcomers {
             entries: RefCell::default(),
             arrivals: Cell::new(0),
             new_handshakes: Budget::new(NEW_HANDSHAKES_MAX),
-            incomplete: RefCell::default(),
+            incomplete_messages: RefCell::default(),
             large_bytes: Budget::new(LARGE_BYTES_MAX),
-            large_turn: Budget::new(1),
+            large_message_lock: Budget::new(1),
         }
     }
 
     pub(super) fn enter<'a>(&'a self, broker: &'a Broker, connection: Rc<Connection>) -> Newcomer<'a> {
         let number = self.arrivals.replace(self.arrivals.get() + 1);
-        let entry = Rc::new(Entry { connection, excused: Cell::default(), excused_since: Cell::new(None) });
+        let entry = Rc::new(Entry { connection, paused_time: Cell::default(), paused_since: Cell::new(None) });
         self.entries.borrow_mut().insert(number, entry.clone());
-        Newcomer { broker, all: self, number, entry, excuses: Cell::new(0), delay_at_step: Cell::default() }
+        Newcomer { broker, all: self, number, entry, timeout_pauses: Cell::new(0), delay_at_step: Cell::default() }
     }
 
-    /// Closes the newcomers with the longest delays, because a limit of connections is reached. Returns how many.
+    /// Closes the connections that have been slowest to log in, because a limit of connections is reached. Returns the
+    /// number closed.
     pub(super) fn make_room(&self, broker: &Broker, among: MakeRoom) -> usize {
         let now = broker.rt.now();
         let mut delays: Vec<_> = {
@@ -124,90 +138,98 @@ impl Newcomers {
         delays.len()
     }
 
-    /// Among the incomplete messages that wait for their clients, the oldest of the largest. So a usual token is the
-    /// last to give way.
-    fn largest_stalled(&self) -> Option<u64> {
+    /// Chooses the connection to close for its memory: the one with the largest incomplete message for which the broker
+    /// is waiting, and the oldest among equals. So a token of the usual size is the last to be chosen.
+    fn largest_stalled_message(&self) -> Option<u64> {
         let entries = self.entries.borrow();
-        let awaits_client = |number| entries.get(number).is_none_or(|entry| entry.excused_since.get().is_none());
-        let incomplete = self.incomplete.borrow();
-        let stalled = incomplete.iter().rev().filter(|(number, _)| awaits_client(*number));
+        let awaits_client = |number| entries.get(number).is_none_or(|entry| entry.paused_since.get().is_none());
+        let incomplete_messages = self.incomplete_messages.borrow();
+        let stalled = incomplete_messages.iter().rev().filter(|(number, _)| awaits_client(*number));
         stalled.max_by_key(|(_, bytes)| **bytes).map(|(number, _)| *number)
     }
 
     fn displace(&self, broker: &Broker, number: u64, needed: &'static str) {
-        self.incomplete.borrow_mut().remove(&number);
+        self.incomplete_messages.borrow_mut().remove(&number);
         if let Some(entry) = self.entries.borrow_mut().remove(&number) {
-            entry.connection.close(broker, &Closed::Displaced(needed));
+            entry.connection.close(broker, &CloseCause::Displaced(needed));
         }
     }
 }
 
 impl Newcomer<'_> {
-    /// Resolves when the client has used up the time for its next step.
-    pub(super) async fn until_late(&self) -> Closed {
+    /// Resolves when the client has used up the time for the next step of its login.
+    pub(super) async fn until_timed_out(&self) -> CloseCause {
         let rt = &self.broker.rt;
         loop {
             let left = (self.delay_at_step.get() + STEP_TIME_MAX).saturating_sub(self.entry.delay(rt.now()));
             if left.is_zero() {
-                return Closed::NoLoginInTime(STEP_TIME_MAX);
+                return CloseCause::NoLoginInTime(STEP_TIME_MAX);
             }
             rt.sleep(left).await;
         }
     }
 
-    /// The client has completed a step, and waits for the broker.
-    pub(super) fn excuse(&self) -> Excuse<'_> {
-        if self.excuses.replace(self.excuses.get() + 1) < EXCUSES_MAX {
+    /// Stops the login's timeout until the result is dropped. Call this when the client has completed a step and waits
+    /// for the broker.
+    pub(super) fn pause_timeout(&self) -> TimeoutPause<'_> {
+        if self.timeout_pauses.replace(self.timeout_pauses.get() + 1) < TIMEOUT_PAUSES_MAX {
             let now = self.broker.rt.now();
             self.delay_at_step.set(self.entry.delay(now));
-            self.entry.excused_since.set(Some(now));
+            self.entry.paused_since.set(Some(now));
         }
-        Excuse(self)
+        TimeoutPause(self)
     }
 
     /// Waits until a step of the TLS handshake may be computed. The caller keeps the result during the step.
-    pub(super) async fn admit_step(&self, step: Step) -> (Excuse<'_>, Option<Permit>) {
-        let excuse = self.excuse();
-        // The limits of connections allow this much for the state of TLS.
-        if step.buffer_bytes > limits::CONNECTION_BYTES && !self.all.incomplete.borrow().contains_key(&self.number) {
-            drop(self.claim(LARGE_HANDSHAKE_BYTES).await);
+    pub(super) async fn admit_step(&self, step: Step) -> (TimeoutPause<'_>, Option<Permit>) {
+        let pause = self.pause_timeout();
+        // The memory that is reckoned for each connection covers TLS buffers up to this size. Larger ones need a
+        // reservation.
+        if step.buffer_bytes > limits::CONNECTION_BYTES
+            && !self.all.incomplete_messages.borrow().contains_key(&self.number)
+        {
+            drop(self.reserve(LARGE_HANDSHAKE_BYTES).await);
         }
         let place = if step.is_hello { Some(self.all.new_handshakes.acquire(1).await) } else { None };
-        (excuse, place)
+        (pause, place)
     }
 
-    /// Beyond [`STALLED_DELAY`], a large request waits only for messages that do not depend on their clients.
+    /// Waits for memory for a large login request. After [`STALLED_DELAY`], connections that hold memory and keep the
+    /// broker waiting are closed to free it.
     pub(super) async fn admit_large(&self, bytes: usize) -> Permit {
-        let _excuse = self.excuse();
-        let _turn = self.claim(bytes).await;
+        let _pause = self.pause_timeout();
+        let _turn = self.reserve(bytes).await;
         self.all.large_bytes.acquire(bytes).await
     }
 
-    /// Waits for room among the incomplete messages, and returns the turn.
-    async fn claim(&self, bytes: usize) -> Permit {
+    /// Reserves `bytes` for a large message that is still arriving, and closes stalled connections if that takes too
+    /// long. Returns the lock that keeps other large messages waiting.
+    async fn reserve(&self, bytes: usize) -> Permit {
         let Newcomer { broker, all, .. } = self;
-        // The time counts from the request, and not for each holder: a queue of silent ones would add up their delays.
-        let patient_until = broker.rt.now().after(STALLED_DELAY);
-        let turn = all.large_turn.acquire(1).await;
+        // The deadline counts from now, and not anew for each connection that holds memory. Otherwise a queue of silent
+        // clients would add up their delays.
+        let displace_from = broker.rt.now().after(STALLED_DELAY);
+        let turn = all.large_message_lock.acquire(1).await;
         let others_max = LARGE_BYTES_MAX.saturating_sub(bytes);
-        while all.incomplete.borrow().values().sum::<usize>() > others_max {
-            let Some(number) = all.largest_stalled().filter(|_| broker.rt.now() >= patient_until) else {
-                broker.rt.sleep(CLAIM_INTERVAL).await;
+        while all.incomplete_messages.borrow().values().sum::<usize>() > others_max {
+            let Some(number) = all.largest_stalled_message().filter(|_| broker.rt.now() >= displace_from) else {
+                broker.rt.sleep(RESERVE_RETRY_INTERVAL).await;
                 continue;
             };
-            // Its task may only have yielded, with the next bytes in its socket.
+            // Let the chosen connection's task run first: it may only have yielded, with the next bytes already in its
+            // socket.
             broker.rt.yield_now().await;
-            if all.largest_stalled() == Some(number) {
+            if all.largest_stalled_message() == Some(number) {
                 all.displace(broker, number, "memory");
             }
         }
-        all.incomplete.borrow_mut().insert(self.number, bytes);
+        all.incomplete_messages.borrow_mut().insert(self.number, bytes);
         turn
     }
 
-    /// The large request or the handshake has arrived in full.
+    /// Releases the reservation of a large request or handshake, which has now arrived in full.
     pub(super) fn on_complete(&self) {
-        self.all.incomplete.borrow_mut().remove(&self.number);
+        self.all.incomplete_messages.borrow_mut().remove(&self.number);
     }
 }
 
@@ -218,11 +240,11 @@ impl Drop for Newcomer<'_> {
     }
 }
 
-impl Drop for Excuse<'_> {
+impl Drop for TimeoutPause<'_> {
     fn drop(&mut self) {
         let Newcomer { broker, entry, .. } = self.0;
-        if let Some(since) = entry.excused_since.take() {
-            entry.excused.update(|time| time + broker.rt.now().since(since));
+        if let Some(since) = entry.paused_since.take() {
+            entry.paused_time.update(|time| time + broker.rt.now().since(since));
         }
     }
 }

@@ -15,7 +15,7 @@ use std::cell::Cell;
 use model::Monotonic;
 use runtime::Rt;
 
-use super::Closed;
+use super::CloseCause;
 
 /// What the holder of memory waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,7 +42,7 @@ impl Patience {
         delay: Delay,
         is_wanted: impl Fn() -> bool,
         moved_bytes: impl Fn() -> usize,
-    ) -> Result<T, Closed> {
+    ) -> Result<T, CloseCause> {
         let begun = rt.now();
         let (mut moved, mut moved_at) = (moved_bytes(), begun);
         loop {
@@ -58,7 +58,7 @@ impl Patience {
                 if is_late {
                     self.run_out(now);
                 }
-                return Err(Closed::HoldsMemory(delay));
+                return Err(CloseCause::HoldsMemory(delay));
             }
         }
     }

@@ -11,7 +11,7 @@ use net::frame::{FrameError, FrameReader};
 
 use super::Connection;
 use crate::Arrival;
-use crate::account::Ledger;
+use crate::account::ShardUsage;
 use crate::broker::Broker;
 
 /// API key, version, correlation id, and the length of the client id.
@@ -22,7 +22,7 @@ const PAUSED_BYTES_MAX: usize = 16 << 10;
 /// `bytes` is the request's length. Returns false if the client has left, and the request is not to be served.
 pub(super) async fn admit(
     broker: &Broker,
-    ledger: &Ledger,
+    shard_usage: &ShardUsage,
     connection: &Connection,
     frames: &mut FrameReader,
     bytes: usize,
@@ -30,15 +30,17 @@ pub(super) async fn admit(
     let session = &*connection.session;
     // No quota can name a longer client id, so the rest of such an id does not matter.
     let mut header = frames.peek(bytes.min(FIXED_BYTES + ACCESS_NAME_BYTES_MAX + 1)).await?;
-    let (key, version, _correlation_id) = (header.get_i16(), header.get_i16(), header.get_i32());
+    let key = header.get_i16();
+    let version = header.get_i16();
+    let _correlation_id = header.get_i32();
     let id_bytes = usize::try_from(header.try_get_i16().unwrap_or(0)).unwrap_or(0);
     let client_id = header.get(..id_bytes).unwrap_or(header);
     session.throttle.look_up(broker, session, client_id);
     if !session.throttle.applies() {
         return Ok(true);
     }
-    // Even the first request may have to wait.
-    ledger.on_client_id(&broker.rt, session, client_id);
+    // Record the client id before waiting, so that the pause counts for this client even if this is its first request.
+    shard_usage.on_client_id(&broker.rt, session, client_id);
     // Boxed to keep the future small for connections without a quota.
     Ok(Box::pin(wait(connection, frames, Arrival { broker, session, key, version, bytes })).await)
 }
@@ -50,7 +52,8 @@ async fn wait(connection: &Connection, frames: &mut FrameReader, arrival: Arriva
     }
     let admitted = async {
         if arrival.goes_alone() && crate::may_overlap(arrival.key) {
-            // Requests that have passed the turn on have done most of their work, and were charged for it.
+            // Wait only until the earlier requests let the next one start. By then they have done most of their work,
+            // and were charged for it.
             connection.responses.all_passed().await;
         } else if arrival.goes_alone() {
             connection.responses.all_written().await;

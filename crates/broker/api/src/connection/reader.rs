@@ -13,7 +13,7 @@ use net::frame::{FrameError, FrameReader};
 use crate::Close;
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{Closed, Connection, Connections, check_size, moves, quota};
+use crate::connection::{CloseCause, Connection, Connections, check_size, moves, quota};
 use crate::session::client_id;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
@@ -35,7 +35,7 @@ pub(super) async fn run(
         Ok(true) => connection.departure.keep(frames),
         Ok(false) => {}
         // A share fetch that went on waiting would keep the client's records locked.
-        Err(Closed::Frame(FrameError::Io(error))) if error.kind() == ErrorKind::ConnectionReset => {
+        Err(CloseCause::Frame(FrameError::Io(error))) if error.kind() == ErrorKind::ConnectionReset => {
             connection.client_left.set(true);
         }
         Err(why) => connection.on_closed(&broker, &why),
@@ -53,7 +53,7 @@ async fn read_all(
     connections: &Rc<Connections>,
     connection: &Rc<Connection>,
     frames: &mut FrameReader,
-) -> Result<bool, Closed> {
+) -> Result<bool, CloseCause> {
     while read_one(broker, connections, connection, frames).await? {
         if moves::is_due(broker, connections, connection) && Box::pin(moves::drain(connection, frames)).await {
             return Ok(true);
@@ -67,7 +67,7 @@ async fn read_one(
     connections: &Connections,
     connection: &Rc<Connection>,
     frames: &mut FrameReader,
-) -> Result<bool, Closed> {
+) -> Result<bool, CloseCause> {
     if !connection.responses.has_room().await {
         return Ok(false);
     }
@@ -91,7 +91,7 @@ async fn read_one(
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
     check_size(broker, bytes, by_memory(is_produce))?;
     if connection.session.throttle.may_apply(broker)
-        && !quota::admit(broker, &connections.ledger, connection, frames, bytes).await?
+        && !quota::admit(broker, &connections.shard_usage, connection, frames, bytes).await?
     {
         connection.client_left.set(true);
         return Ok(false);
@@ -105,7 +105,7 @@ async fn read_one(
     let arrived = memory.receive(&broker.rt, connection, frames, (is_produce, bytes)).await?;
     let mut frame = frames.body(bytes).await?;
     session.on_request(&frame);
-    connections.ledger.on_client_id(&broker.rt, session, client_id(&frame).unwrap_or_default());
+    connections.shard_usage.on_client_id(&broker.rt, session, client_id(&frame).unwrap_or_default());
     session.account.on_request();
     connection.on_progress(&broker.rt);
     broker.metrics.bytes_in(bytes + 4);

@@ -19,7 +19,7 @@ pub(super) struct InFlight {
 pub(super) struct RequestPermits {
     pub(super) _of_connection: Permit,
     pub(super) of_shard: Option<Permit>,
-    /// For a request that runs beside others: its parts of the connection's budget and of the shard's.
+    /// For a request that runs concurrently with others: its permits from the connection's budget and from the shard's.
     pub(super) overlap: Option<[Permit; 2]>,
 }
 
@@ -35,9 +35,9 @@ pub(super) struct Responses {
     queue: RefCell<VecDeque<InFlight>>,
     /// Number of responses that are not written yet: those in the queue and those that the writer has taken.
     unwritten: Cell<usize>,
-    /// How many of those, from the oldest on, have passed the turn to their successors.
+    /// How many of the unwritten requests, from the oldest on, have got far enough to let the next request start.
     passed: Cell<usize>,
-    /// No request has the turn or waits for it.
+    /// Notified when every dispatched request is either answered or has let the next request start.
     caught_up: Notify,
     filled: Notify,
     room: Notify,
@@ -121,7 +121,7 @@ impl Responses {
         }
     }
 
-    /// Waits until all dispatched requests are answered or have passed the turn on. Called by the reader.
+    /// Waits until every dispatched request is either answered or has let the next request start. Called by the reader.
     pub(super) async fn all_passed(&self) {
         while self.unwritten.get() > self.passed.get() {
             self.caught_up.notified().await;

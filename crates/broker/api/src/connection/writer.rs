@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::broker::Broker;
 use crate::connection::patience::{Delay, Patience};
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{Closed, Connection, ahead};
+use crate::connection::{CloseCause, Connection, ahead};
 use crate::{EncodedResponse, Pending};
 
 const RESPONSES_PER_WRITE_MAX: usize = 32;
@@ -45,7 +45,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Drops the requests that are not answered. Those that other shards have yet to store keep their memory until then:
+    /// Drops the unanswered requests. Those that other shards have yet to store keep their memory until they are
+    /// stored:
     /// otherwise a client could escape the budget by reconnecting. Returns whether the connection could go on elsewhere.
     pub(super) fn close(self) -> bool {
         let unanswered = self.next.into_iter().chain(self.connection.responses.close());
@@ -61,7 +62,7 @@ impl<'a> Writer<'a> {
 
     /// Waits for the first response, then adds it and the ready responses that follow it to the batch. Returns whether
     /// the connection stays open after them.
-    async fn collect(&mut self) -> Result<bool, Closed> {
+    async fn collect(&mut self) -> Result<bool, CloseCause> {
         let connection = self.connection;
         if self.next.is_none() {
             self.next = connection.responses.next().await;
@@ -104,7 +105,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes the collected responses and releases their memory.
-    async fn write(&mut self, write: &mut WriteHalf) -> Result<(), Closed> {
+    async fn write(&mut self, write: &mut WriteHalf) -> Result<(), CloseCause> {
         let Writer { broker, connection, patience, next, out, .. } = self;
         let is_wanted = || {
             let mut requests = out.held.iter().chain(next.iter().map(|next| &next.held));
@@ -112,7 +113,7 @@ impl<'a> Writer<'a> {
         };
         let sent_bytes = write.sent_bytes();
         let begun = (out.bytes > limits::SMALL_AMOUNT_BYTES_MAX).then(|| broker.rt.now());
-        let written = async { out.write(broker, write).await.map_err(|error| Closed::Frame(error.into())) };
+        let written = async { out.write(broker, write).await.map_err(|error| CloseCause::Frame(error.into())) };
         or(written, patience.ends(&broker.rt, Delay::Reading, is_wanted, || sent_bytes.get())).await?;
         if let Some(begun) = begun {
             connection.session.held.reads_slowly.set(broker.rt.now().since(begun) > limits::FETCH_MEMORY_WAIT);

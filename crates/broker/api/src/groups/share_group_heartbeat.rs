@@ -1,8 +1,8 @@
 //! ShareGroupHeartbeat (API 76, KIP-932).
 //!
 //! *Behaviour*: a member of a share group joins, gets its assignment and leaves with this one request. The response
-//! waits until what it says is replicated. If the coordinator withholds partitions for lack of a start, the handler asks
-//! their leaders, and repeats the heartbeat with the answers.
+//! waits until what it says is replicated. The coordinator withholds a partition in which the group has no start offset
+//! yet. The handler then asks the partition's leader for one, and repeats the heartbeat with the answer.
 //! *Versions*: 1.
 
 use groups::assignor::Assignment;
@@ -34,7 +34,8 @@ async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest)
     check_share_level(broker)?;
     let read_config = || broker.config.broker.share_config(broker.image().group_configs(&request.group_id));
     let ShareBeat { beat, withheld } = send(context, request.clone(), read_config(), Starts::new()).await?;
-    // Applications set `earliest` through any broker, and join at once. A start by the former config would skip records.
+    // Wait for the latest metadata. An application may set `earliest` through another broker and join at once, and a
+    // start offset that follows the outdated config would skip records.
     if withheld.is_empty() || !broker.shard.cx.await_current().await {
         return Ok(beat);
     }
@@ -44,7 +45,7 @@ async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest)
     if starts.is_empty() {
         return Ok(beat);
     }
-    // A second join would bring back a member that has left meanwhile.
+    // Repeat a join as an ordinary heartbeat. A second join would bring back a member that has left meanwhile.
     if request.member_epoch == 0 {
         request.member_epoch = beat.member_epoch;
     }

@@ -34,7 +34,7 @@ use crate::records::room;
 use crate::throttle::Metered;
 use crate::wire::response::{EncodedResponse, Response};
 use crate::{Close, RequestContext};
-pub(crate) use session::SessionPlace;
+pub(crate) use session::ConnectionSessions;
 
 /// The parameters of a fetch that apply to all its partitions.
 struct Terms {
@@ -66,7 +66,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let terms = Terms::of(context, &request, allowed_bytes);
     drop(request);
     let draft = gather::gather(context, &terms, &mut session).await.map_err(|Stopping| Close::Stopping)?;
-    let bytes = respond::count(context, &session.partitions, &draft);
+    let bytes = respond::count_sent(context, &session.partitions, &draft);
     quota.inspect(|quota| _ = quota.charge(bytes));
     let response = respond::encode(context, &mut session, draft);
     place.put_back(session);

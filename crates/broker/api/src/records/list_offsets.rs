@@ -103,7 +103,8 @@ async fn respond(
     outcomes: Vec<Option<ListOffsetsOutcome>>,
     pauses: &mut Pauses<'_>,
 ) -> ListOffsetsResponse {
-    let (mut slots, mut outcomes) = (slots.into_iter(), outcomes.into_iter());
+    let mut slots = slots.into_iter();
+    let mut outcomes = outcomes.into_iter();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let partitions = topic.partitions.iter().map(|partition| {

@@ -136,7 +136,8 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);
     let mut parts = PartsByShard { shards: SmallVec::new(), share: request.counts.partitions.div_ceil(broker.shards) };
-    let (mut draft, mut entries) = (Draft::new(header, request.counts), request.entries());
+    let mut draft = Draft::new(header, request.counts);
+    let mut entries = request.entries();
     let mut close = None;
     for _ in 0..request.counts.topics {
         let (key, partitions) = entries.begin_topic();
@@ -189,7 +190,8 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     })))
 }
 
-/// Boxed, so that the future of each request has no room for it.
+/// Builds the reason for closing the connection of a producer whose batch with acks=0 was refused. It is boxed to keep
+/// the future of every produce request small.
 #[cold]
 fn refused_without_acks(topic: &Found, index: i32, refusal: &Refusal) -> Box<Close> {
     Box::new(Close::RefusedWithoutAcks(match topic {

@@ -26,7 +26,8 @@ pub(super) fn try_grant(broker: &Broker, wanted_bytes: usize) -> Option<Grant> {
 }
 
 /// Charges the `bytes` that records keep alive. If that is much more than was granted, and memory is short, `shrink`
-/// first copies the records into smaller buffers, and returns what those take. Returns false if they need no permit.
+/// first copies the records into smaller buffers, and returns their new size. Returns false if the records are so small
+/// that they need no permit.
 pub(super) fn settle(broker: &Broker, held: Option<&mut Permit>, bytes: usize, shrink: impl FnOnce() -> usize) -> bool {
     let granted = held.as_deref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes);
     let excess = bytes.saturating_sub(granted);

@@ -4,7 +4,8 @@
 //! once those are durable. It first waits for `min_bytes` of them. A request that renews locks, ends the
 //! session, asks for no bytes or exceeds its quota acquires nothing.
 //! *Versions*: 1 and 2; renewals (KIP-1222) and a strict limit of records (KIP-1206) from 2 on.
-//! *Why* in this order: the coordinator may take seconds, in which the records would hold their locks and their memory.
+//! *Why* acknowledgements come first: storing them may take seconds, during which acquired records would hold their
+//! locks and their memory.
 //! *Why* `batch_size` is ignored: locks are not kept in batches.
 
 mod acquire;
@@ -35,7 +36,8 @@ pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) ->
     acquisition.join_added(&context.broker, &mut session).await.map_err(|Stopping| Close::Stopping)?;
     let mut outcomes = sent.outcomes().await.map_err(|Stopping| Close::Stopping)?;
     if terms.records_max > 0 && terms.bytes_max == 0 {
-        // The consumer would ask again without a pause.
+        // The request allows no bytes. Wait out its time all the same, or else the consumer would ask again in a tight
+        // loop.
         room::unless_needed(context, None, context.broker.rt.sleep_until(terms.deadline)).await;
     } else if terms.records_max > 0 {
         let quota = context.metered_fetch();
@@ -91,8 +93,9 @@ fn session(context: &RequestContext, request: &ShareFetchRequest) -> Result<Box<
     Ok(session)
 }
 
-/// A request may name a partition that it forgets, to acknowledge its last records. Without acknowledgements it adds the
-/// partition again: librdkafka does that when a deleted topic returns with its id.
+/// Returns the partitions that the request removes from its session. A request may both list and forget a partition.
+/// With acknowledgements, those are its last ones, and it is removed. Without any, it stays: librdkafka sends that when
+/// a deleted topic returns with the same id.
 fn forgotten(request: &ShareFetchRequest) -> BTreeSet<Key> {
     let topics = request.forgotten_topics_data.iter();
     let mut keys = BTreeSet::from_iter(topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))));

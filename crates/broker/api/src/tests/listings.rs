@@ -26,7 +26,8 @@ fn describe(count: usize, name_bytes: usize) -> DescribeConfigsRequest {
 #[test]
 fn unread_lists_stay_within_their_budget_unless_one_is_alone() {
     for (percent, held_max) in [(40, 2), (150, 1)] {
-        let (rig, mut body) = (Rig::new(), BytesMut::new());
+        let rig = Rig::new();
+        let mut body = BytesMut::new();
         let bytes = rig.broker.memory.responses.amount_max() * percent / 100;
         describe(bytes / 30_000, 30_000).encode(&mut body, VERSION).expect("it is valid");
         let (body, contexts) = (body.freeze(), [(); 8].map(|()| rig.context(ApiKey::DescribeConfigs, VERSION)));
@@ -37,7 +38,8 @@ fn unread_lists_stay_within_their_budget_unless_one_is_alone() {
         rig.run(async move {
             let held = Cell::new(0);
             let ask = async |context: RequestContext| {
-                let (rt, session) = (context.broker.rt.clone(), context.session.clone());
+                let rt = context.broker.rt.clone();
+                let session = context.session.clone();
                 crate::in_turn(context, body.clone(), 0, slow).await.expect("it is answered");
                 held.update(|count| count + 1);
                 assert!(held.get() <= held_max, "lists of {percent} % of the budget");

@@ -32,7 +32,8 @@ use crate::{Close, RequestContext};
 pub(crate) use listing::Listing;
 
 pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> Result<Listing, Close> {
-    let (broker, header) = (&context.broker, context.header);
+    let broker = &context.broker;
+    let header = context.header;
     let may_create = may_create(context, &request);
     // In version 0 an empty list means all topics, in later versions null does.
     let mut wanted = request.topics.filter(|topics| header.version > 0 || !topics.is_empty());
@@ -81,7 +82,8 @@ async fn drop_repetitions(topics: &mut Vec<MetadataRequestTopic>, pauses: &mut P
     pauses.retain(topics, |it| seen.insert((it.topic_id, it.name.clone().filter(|_| it.topic_id.is_nil())))).await;
 }
 
-/// The topics of the response, which are all without `wanted`. An error has the request's entry for an unknown topic.
+/// Looks up the `wanted` topics, or lists all topics if that is `None`. For an unknown topic it yields the request's
+/// entry as the error.
 fn look_up<'a>(
     image: &'a Image,
     wanted: Option<&'a [MetadataRequestTopic]>,
@@ -118,7 +120,7 @@ fn is_stale(broker: &Broker, wanted: &[MetadataRequestTopic]) -> bool {
         && (wanted.is_empty() || !wanted.iter().all(stays))
 }
 
-/// The topic's name, if it does not exist and may be created automatically.
+/// Returns the requested topic's name if the topic does not exist and may be created automatically.
 fn name_to_create(image: &Image, topic: &MetadataRequestTopic) -> Option<String> {
     let name = topic.name.as_ref().filter(|_| topic.topic_id.is_nil())?.as_str();
     let is_missing = image.topic_by_name(name).is_none();
@@ -155,7 +157,8 @@ pub(crate) fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Opti
     }
 }
 
-/// `refused`: names that the controller did not accept.
+/// Builds the response's entry for a topic that does not exist. `refused` has the error codes of the names whose
+/// automatic creation the controller has refused.
 fn describe_unknown(
     context: &RequestContext,
     wanted: &MetadataRequestTopic,
@@ -193,7 +196,7 @@ fn describe_topic(topic: &Topic) -> MetadataResponseTopic {
         .with_topic_id(topic.public_id().0)
 }
 
-/// Overwrites `described`, so that all partitions of a response use the memory of its lists.
+/// Fills `described` with the metadata of one partition. The caller reuses it for all partitions, to save allocations.
 fn describe_partition(
     context: &RequestContext,
     image: &Image,

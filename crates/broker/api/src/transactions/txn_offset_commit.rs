@@ -83,7 +83,8 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
         false => code,
     };
     let reply = broker.ask(broker.shard_of(partition), call);
-    // A later call could overtake this one while it waits for the transaction's coordinator.
+    // Let the connection's next request start only once this commit is applied. It could otherwise overtake the commit,
+    // which may wait for the transaction's coordinator.
     if applied.await.is_ok() {
         context.pass_turn();
     }

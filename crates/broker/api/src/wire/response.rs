@@ -87,9 +87,10 @@ pub(crate) enum CloseAfter {
     #[default]
     No,
     FailedLogin,
-    /// Makes the client look for another broker.
+    /// Close the connection, so that the client looks for another broker.
     Redirect,
-    /// The same, but not for a client that has come back.
+    /// Like `Redirect`, but only if the connection was opened before this time. A client that has reconnected since
+    /// then stays.
     IfOpenedBefore(Monotonic),
 }
 

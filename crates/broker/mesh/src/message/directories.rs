@@ -21,7 +21,8 @@ pub struct DirectoryStart {
     pub identity: Identity,
     /// Properties of the data directory's file system, detected at startup.
     pub facts: FsFacts,
-    /// Shared by all shards, and by all data directories of the file system.
+    /// The state of the drive under this directory. All shards share it, and so do all data directories on the same
+    /// file system.
     pub drive: Arc<Drive>,
     /// The shard's partitions that have a directory.
     pub found: BTreeSet<PartitionId>,

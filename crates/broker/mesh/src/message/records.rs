@@ -95,7 +95,7 @@ pub struct ShardFetch {
     pub subscribe: Option<super::Subscribe>,
 }
 
-/// What a shard must know of a consumer.
+/// The settings of a consumer that decide what it may read, and from which replica.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Reader {
     pub isolation: Isolation,
@@ -156,7 +156,8 @@ pub struct Fetched {
     pub preferred_replica: Option<BrokerId>,
     /// Whether the records are older than the log's tail in memory.
     pub is_backlog: bool,
-    /// Whether the requested offset was still in that tail. Then compaction has removed nothing from there on.
+    /// Whether the requested offset was still in the log's tail in memory. If so, compaction has removed nothing from
+    /// that offset on.
     pub begins_in_tail: bool,
     /// The size of the next batch, if it was to be the first of the response and is too large for that.
     pub withheld_bytes: Option<usize>,
@@ -164,10 +165,10 @@ pub struct Fetched {
     pub unread: Option<Unread>,
     /// The records are on their way from the store. Their arrival wakes the fetch.
     pub is_loading: bool,
-    /// The replica is a follower that is behind its leader. Each fetch must read it again, because no subscription
-    /// learns when such a follower stops serving.
+    /// Whether the replica is a follower that is behind its leader. Each fetch must then read the partition again,
+    /// because a subscription would not learn when such a follower stops serving consumers.
     pub is_behind: bool,
-    /// Where the records count once they are sent.
+    /// The partition's metrics, in which the records are counted once they are sent.
     pub metrics: Option<Arc<PartitionMetrics>>,
 }
 
@@ -199,7 +200,7 @@ impl Fetched {
         }
     }
 
-    /// Adds the result of a read that began where this one ended.
+    /// Appends the result of a `later` read, which began where this one ended.
     pub fn joined(mut self, later: Fetched) -> Fetched {
         if !later.aborted.is_empty() {
             self.aborted.extend(later.aborted);
@@ -238,7 +239,7 @@ impl Fetched {
         self.next_offset < self.end_offset(isolation) && !self.is_loading
     }
 
-    /// Whether the client can only wait for more.
+    /// Whether the read has reached the end of what the client may read here, so that it can only wait for new records.
     pub fn is_at_end(&self, isolation: Isolation) -> bool {
         !self.has_more(isolation) && !self.redirects()
     }

@@ -7,32 +7,34 @@ use smallvec::SmallVec;
 
 use crate::feed::FeedSender;
 
-/// The shard of a session's connection, and a number that this shard uses only once.
+/// Identifies a fetch session: the shard of its connection, and a number that is unique on that shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Subscriber(pub ShardId, pub u64);
 
-/// A session's number for one of its partitions.
+/// The index of a partition in the table of its fetch session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub usize);
 
-/// Tells a subscription from earlier ones of its slot, whose reports may still be on their way.
+/// Identifies one subscription to a partition. It differs from earlier subscriptions of the same slot, whose reports
+/// may still be on their way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SubscriptionId {
     pub slot: Slot,
-    /// The read that has begun the subscription.
+    /// The serial number, within its session, of the read that has begun the subscription.
     pub read_number: u64,
 }
 
-/// Goes with a read. It ends the slots' subscriptions, and begins a new one for each part that reaches its log's end.
+/// Asks a shard, along with a read, to push later records through `feed`. It ends the slots' earlier subscriptions, and
+/// begins a new one for each partition that is read to the end of its log.
 pub struct Subscribe {
     pub feed: Arc<FeedSender>,
     pub read_number: u64,
-    /// One for each part of the read.
+    /// The slot of each partition of the read, in the same order.
     pub slots: SmallVec<[Slot; 2]>,
 }
 
 pub struct Unsubscribe {
     pub subscriber: Subscriber,
-    /// `None`: the session has ended.
+    /// The slots whose subscriptions end. `None` means all, because the session has ended.
     pub slots: Option<Vec<Slot>>,
 }

@@ -1,7 +1,7 @@
 //! What a fetch has gathered for its response so far, and the memory for that.
 //!
-//! *Invariants*: a partition's records begin at the client's offset, and have no gap. One permit pays for all records,
-//! so that they count in the lane of the budget that fits their total size.
+//! *Invariants*: a partition's records begin at the client's offset, and have no gap. One memory permit covers all
+//! records, because the budget keeps small and large amounts apart and must see their total size.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,20 +19,23 @@ pub(super) type Outcome = Result<Fetched, Failure>;
 
 #[derive(Clone, Copy)]
 pub(super) enum Failure {
-    /// No shard was asked.
+    /// The partition was refused with this error code before any shard was asked for it.
     Refused(Code),
+    /// The partition's shard could not read it.
     Unread(PartitionId, FetchError),
 }
 
+/// The records and errors that a fetch has gathered for its response so far.
 #[derive(Default)]
 pub(super) struct Draft {
-    /// The partitions that were read or have changed, in that order.
+    /// The outcome of each partition that was read or has changed, in the order in which they first got one.
     outcomes: SmallVec<[(Slot, Outcome); 1]>,
-    /// Indexes into `outcomes`.
-    places: BTreeMap<Slot, usize>,
+    /// For each partition, the index of its entry in `outcomes`.
+    indexes: BTreeMap<Slot, usize>,
     /// The size of all outcomes in the response.
     bytes: usize,
-    /// Reads on other shards share the permit, because they go on if the client leaves.
+    /// The bytes that the response may have, and the memory permit for them. Reads on other shards share the permit,
+    /// because they go on even if the client leaves.
     grant: Option<(usize, Rc<Permit>)>,
 }
 
@@ -46,7 +49,7 @@ impl Draft {
     }
 
     pub(super) fn outcome(&self, slot: Slot) -> Option<&Outcome> {
-        self.places.get(&slot).map(|place| &self.outcomes[*place].1)
+        self.indexes.get(&slot).map(|index| &self.outcomes[*index].1)
     }
 
     pub(super) fn fetched(&self, slot: Slot) -> Option<&Fetched> {
@@ -57,15 +60,15 @@ impl Draft {
         self.outcomes.iter().filter_map(|(_, outcome)| outcome.as_ref().ok())
     }
 
-    pub(super) fn expect(&mut self, partitions: usize) {
+    pub(super) fn reserve_partitions(&mut self, partitions: usize) {
         self.outcomes.reserve(partitions);
     }
 
-    /// Returns the partition's earlier outcome.
+    /// Sets a partition's outcome, and returns its previous one.
     pub(super) fn set(&mut self, slot: Slot, outcome: Outcome) -> Option<Outcome> {
         self.bytes += outcome.as_ref().map_or(0, Fetched::bytes);
-        let place = *self.places.entry(slot).or_insert(self.outcomes.len());
-        let Some((_, known)) = self.outcomes.get_mut(place) else {
+        let index = *self.indexes.entry(slot).or_insert(self.outcomes.len());
+        let Some((_, known)) = self.outcomes.get_mut(index) else {
             self.outcomes.push((slot, outcome));
             return None;
         };
@@ -73,7 +76,7 @@ impl Draft {
         Some(std::mem::replace(known, outcome))
     }
 
-    /// Makes room for up to `wanted_bytes` in all, if the budget has it now.
+    /// Tries to reserve memory for a response of up to `wanted_bytes`, without waiting.
     pub(super) fn try_reserve(&mut self, broker: &Broker, wanted_bytes: usize) {
         if let Some(grant) = room::try_grant(broker, wanted_bytes) {
             self.on_granted(grant);
@@ -86,7 +89,7 @@ impl Draft {
         }
     }
 
-    /// The size up to which the outcomes may grow.
+    /// The size up to which the response may grow with the memory that it has reserved.
     pub(super) fn room(&self) -> usize {
         self.grant.as_ref().map_or(limits::FREE_RESPONSE_BYTES, |(bytes, _)| *bytes)
     }
@@ -99,7 +102,7 @@ impl Draft {
         Rc::into_inner(self.grant.take()?.1)
     }
 
-    /// Keeps only the memory that the records need.
+    /// Releases the part of the reserved memory that the gathered records do not need.
     pub(super) fn settle(&mut self, broker: &Broker) {
         if broker.config.injected.keep_fetched_memory {
             std::mem::forget(self.grant.clone());

@@ -1,9 +1,10 @@
-//! Gathers the records of one fetch: it reads the due partitions, takes what the feed has brought for the others, and
-//! waits for the feed until that is enough.
+//! Gathers the records of one fetch. It reads the partitions that have no subscription (the *due* ones), takes the
+//! records that the shards have pushed for the others through the session's feed, and waits for more until it has
+//! enough.
 //!
-//! *Invariants*: records are read once, and kept while the fetch waits, unless the log may have lost some meanwhile. Due
-//! partitions get their room before deliveries, and a delivery that does not fit makes its partition due, so no partition
-//! starves.
+//! *Invariants*: records are read once, and kept while the fetch waits, unless the log may have lost some meanwhile. No
+//! partition starves: due partitions get their room in the response first, and pushed records that do not fit make
+//! their partition due.
 
 use std::collections::BTreeSet;
 
@@ -20,13 +21,15 @@ use crate::RequestContext;
 use crate::broker::Stopping;
 use crate::records::room;
 
+/// The state of one fetch request while it collects records for its response.
 pub(super) struct Gathering<'a> {
     pub(super) context: &'a RequestContext,
     pub(super) terms: &'a Terms,
     pub(super) partitions: &'a mut Partitions,
     pub(super) subscriptions: &'a mut Subscriptions,
     pub(super) draft: Draft,
-    /// Under the policy `safe`: the replicas that are proven to be current, once they have been asked.
+    /// Under the read policy `safe`: the partitions whose replicas have confirmed that they are up to date. `None`
+    /// until they have been asked.
     pub(super) proven: Option<BTreeSet<PartitionId>>,
 }
 
@@ -37,7 +40,8 @@ pub(super) async fn gather(
 ) -> Result<Draft, Stopping> {
     let FetchSession { partitions, subscriptions, .. } = session;
     if terms.is_safe {
-        // Under this policy, a replica must also prove that it has nothing new.
+        // Under the read policy `safe`, every partition is read, because a replica must also confirm that it has
+        // nothing new.
         partitions.make_all_due();
     }
     let mut gathering = Gathering { context, terms, partitions, subscriptions, draft: Draft::default(), proven: None };
@@ -73,7 +77,7 @@ impl Gathering<'_> {
             broker.metrics.fetch_partitions.add(report.deliveries.len() as u64);
             let all = report.deliveries.iter().map(|(_, fetched)| fetched).chain(self.draft.all_fetched());
             self.draft.try_reserve(broker, all.map(Fetched::held_bytes).sum());
-            self.draft.expect(report.deliveries.len());
+            self.draft.reserve_partitions(report.deliveries.len());
             report.deliveries.into_iter().for_each(|(id, fetched)| self.on_delivery(id, fetched));
             self.draft.settle(broker);
         }
@@ -94,25 +98,25 @@ impl Gathering<'_> {
         }
     }
 
-    /// What the response's limit and its memory leave.
+    /// The bytes that may still be added to the response, within its size limit and its reserved memory.
     pub(super) fn room(&self) -> usize {
         self.draft.room().min(self.terms.bytes_max).saturating_sub(self.draft.bytes())
     }
 
-    /// What the partition's own limit leaves.
+    /// The bytes that may still be added for one partition, within the client's limit for that partition.
     pub(super) fn room_of(&self, slot: Slot) -> usize {
         let used = self.draft.fetched(slot).map_or(0, |fetched| fetched.records.len());
         self.partitions[slot].wanted.bytes_max.saturating_sub(used)
     }
 
-    /// Adds a read or a delivery, which continues what the draft has of the partition.
+    /// Appends the result of a read, or records that a shard has pushed, to what the draft has of the partition.
     pub(super) fn add(&mut self, id: SubscriptionId, outcome: Outcome) {
         let offset = self.partitions[id.slot].wanted.offset;
         let isolation = self.terms.reader.isolation;
         let earlier = self.draft.set(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
         let outcome = match (earlier.filter(|earlier| earlier.next_offset != offset), outcome) {
             (None, outcome) => outcome,
-            (Some(earlier), Ok(later)) if may_continue(offset, isolation, &earlier, &later) => {
+            (Some(earlier), Ok(later)) if may_join_reads(offset, isolation, &earlier, &later) => {
                 Ok(earlier.joined(later))
             }
             (Some(_), _) => return self.partitions.make_due(id.slot),
@@ -139,7 +143,8 @@ impl Gathering<'_> {
         waits.then_some(missing_bytes)
     }
 
-    /// `None`: the fetch must be answered with what it has.
+    /// Waits until `bytes` more may have arrived, or until the fetch's deadline. Returns `None` if the wait was cut
+    /// short, and the fetch must be answered with what it has.
     async fn wait_for(&self, bytes: usize) -> Option<()> {
         let broker = &self.context.broker;
         if broker.config.injected.fetch_oversleeps {
@@ -149,7 +154,8 @@ impl Gathering<'_> {
         room::unless_needed(self.context, self.draft.permit().map(AsRef::as_ref), changed).await
     }
 
-    /// Makes the partitions due that no subscription covers. Those for which the response had no room go first.
+    /// Marks the partitions that no subscription covers, so that the next fetch reads them. Those for which this
+    /// response had no room go first.
     fn prepare_next_fetch(&mut self) {
         let isolation = self.terms.reader.isolation;
         let lacked_room =
@@ -171,10 +177,11 @@ impl Gathering<'_> {
 
 /// Whether the `earlier` read, which began at `offset`, may go into one response with `later`.
 ///
-/// The client must get the answer for its own offset, and no deleted records. Nor may it get a value whose tombstone
-/// compaction has removed meanwhile, or an aborted transaction whose marker is gone. A read without records has neither.
-fn may_continue(offset: i64, isolation: Isolation, earlier: &Fetched, later: &Fetched) -> bool {
-    // Compaction reaches neither the tail nor the offsets that clients may not read yet.
+/// The joined records must answer the client's own offset, and must not have been deleted. If compaction has run
+/// between the two reads, the client could get a value without its tombstone, or an aborted transaction without its
+/// marker. That danger does not exist if `earlier` has no records.
+fn may_join_reads(offset: i64, isolation: Isolation, earlier: &Fetched, later: &Fetched) -> bool {
+    // Compaction changes neither the log's tail in memory nor the offsets that clients may not read yet.
     let is_uncompacted = later.begins_in_tail || later.end_offset(isolation) == earlier.next_offset;
     !later.redirects() && later.log_start_offset <= offset && (is_uncompacted || earlier.records.is_empty())
 }

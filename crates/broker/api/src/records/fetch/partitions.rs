@@ -1,7 +1,7 @@
-//! The partitions of a fetch session: what the client wants of each, what it was last told, and which are due.
+//! The partitions of a fetch session: what the client wants of each, what it was last told, and which must be read.
 //!
-//! *Invariants*: when a fetch begins, each partition is *due*, and the fetch reads it, or it has a subscription that
-//! continues at the client's offset. Only the client moves a fetch offset.
+//! *Invariants*: when a fetch begins, each partition is either *due*, which means that the fetch reads it, or has a
+//! subscription that continues at the client's offset. Only the client moves a fetch offset.
 
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
@@ -24,32 +24,37 @@ pub(super) type Slots = SmallVec<[Slot; 4]>;
 pub(super) struct Partitions {
     entries: Slab<Entry>,
     topics: BTreeMap<Rc<TopicKey>, BTreeMap<i32, Slot>>,
-    /// The partitions that must be read, in that order.
+    /// The partitions that the next read must ask their shards for, in the order of reading.
     due: Slots,
-    /// The partitions of the latest request, in its order. One that it repeats counts once, as in Kafka.
+    /// The partitions of the latest request, in its order. A partition that the request repeats is listed once, as in
+    /// Kafka.
     requested: Vec<Slot>,
-    /// The partitions that the latest response has brought to the ends of their logs.
+    /// The partitions for which the latest response had all records up to the end of the log.
     served: Slots,
     /// Subscriptions that their shards must be told to end.
     abandoned: Vec<(ShardId, Slot)>,
-    /// Counts the most partitions that the session ever had, because the tables do not shrink.
+    /// The size for which the session is charged. It counts the most partitions that the session ever had, because the
+    /// tables do not shrink.
     size: Size,
 }
 
+/// One partition of a fetch session.
 pub(super) struct Entry {
     pub(super) topic: Rc<TopicKey>,
     pub(super) index: i32,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: PartitionRequest,
     /// The offsets that the client was last sent. `None`: the next response lists the partition in any case.
-    pub(super) told: Option<Offsets>,
-    /// Where the partition was last read. That shard may have a subscription, even if the session ignores it.
+    pub(super) last_sent: Option<Offsets>,
+    /// The shard and the id under which the partition was last read. That shard may still have a subscription, even if
+    /// the session ignores it.
     home: Option<(ShardId, PartitionId)>,
-    state: State,
+    state: ReadState,
     is_requested: bool,
 }
 
+/// What the client's latest request asks of one partition.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Wanted {
+pub(super) struct PartitionRequest {
     pub(super) offset: i64,
     pub(super) bytes_max: usize,
     pub(super) current_leader_epoch: Option<LeaderEpoch>,
@@ -57,9 +62,10 @@ pub(super) struct Wanted {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum ReadState {
+    /// The partition has no usable subscription, so a fetch must read it.
     Due,
-    /// The present fetch deals with the partition, and leaves it due or subscribed.
+    /// The current fetch has taken the partition for reading, and will leave it `Due` or `Subscribed`.
     InFetch,
     Subscribed {
         read_number: u64,
@@ -67,7 +73,7 @@ enum State {
     },
 }
 
-/// What the memory of a session depends on.
+/// The number of a session's partitions and the bytes for its topics, from which its memory is estimated.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Size {
     partitions: usize,
@@ -97,9 +103,9 @@ fn topic_bytes(name: &str) -> usize {
     limits::SESSION_ENTRY_BYTES + name.len()
 }
 
-impl Wanted {
-    fn of(partition: &FetchPartition) -> Wanted {
-        Wanted {
+impl PartitionRequest {
+    fn of(partition: &FetchPartition) -> PartitionRequest {
+        PartitionRequest {
             offset: partition.fetch_offset,
             bytes_max: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
             current_leader_epoch: epoch(partition.current_leader_epoch),
@@ -107,16 +113,18 @@ impl Wanted {
         }
     }
 
-    /// Whether the request has a leader epoch that the replica has not checked for `earlier`.
-    fn needs_check_after(self, earlier: Wanted) -> bool {
+    /// Whether the replica must check this request's leader epochs, because its check of the `earlier` request does not
+    /// cover them.
+    fn needs_check_after(self, earlier: PartitionRequest) -> bool {
         self.current_leader_epoch != earlier.current_leader_epoch
             || self.last_fetched_epoch.is_some() && self != earlier
     }
 }
 
 impl Entry {
-    fn follows_client(&self) -> bool {
-        matches!(self.state, State::Subscribed { next_offset, .. } if next_offset == self.wanted.offset)
+    /// Whether the partition has a subscription that continues exactly at the client's fetch offset.
+    fn is_subscribed_at_fetch_offset(&self) -> bool {
+        matches!(self.state, ReadState::Subscribed { next_offset, .. } if next_offset == self.wanted.offset)
     }
 }
 
@@ -143,7 +151,7 @@ impl Partitions {
         self.entries.reserve(Size::of(topics).partitions.saturating_sub(self.entries.len()));
         topics.iter().filter(|topic| !topic.partitions.is_empty()).for_each(|topic| self.update_topic(topic));
         for slot in std::mem::take(&mut self.served) {
-            if !self[slot].follows_client() {
+            if !self[slot].is_subscribed_at_fetch_offset() {
                 self.make_due(slot);
             }
         }
@@ -155,21 +163,21 @@ impl Partitions {
             Some((key, _)) => key.clone(),
             None => {
                 self.size.topic_bytes += topic_bytes(&topic.topic);
-                // The name must not keep the request's buffer alive.
+                // Copy the name, so that the session does not keep the request's buffer alive.
                 Rc::new((topic.topic_id, TopicName(StrBytes::from_string(topic.topic.as_str().to_owned()))))
             }
         };
         let slots = self.topics.entry(key.clone()).or_default();
         for partition in &topic.partitions {
-            let wanted = Wanted::of(partition);
+            let wanted = PartitionRequest::of(partition);
             let slot = *slots.entry(partition.partition).or_insert_with(|| {
                 Slot(self.entries.insert(Entry {
                     topic: key.clone(),
                     index: partition.partition,
                     wanted,
-                    told: None,
+                    last_sent: None,
                     home: None,
-                    state: State::InFetch,
+                    state: ReadState::InFetch,
                     is_requested: false,
                 }))
             });
@@ -178,14 +186,16 @@ impl Partitions {
             if !std::mem::replace(&mut entry.is_requested, true) {
                 self.requested.push(slot);
             }
-            if entry.state != State::Due && (!entry.follows_client() || wanted.needs_check_after(earlier)) {
-                entry.state = State::Due;
+            if entry.state != ReadState::Due
+                && (!entry.is_subscribed_at_fetch_offset() || wanted.needs_check_after(earlier))
+            {
+                entry.state = ReadState::Due;
                 self.due.push(slot);
             }
         }
     }
 
-    /// Takes the partitions of a full request in place of all others. The client chooses their order.
+    /// Replaces the session's partitions with those of a full request. They are read in the request's order.
     pub(super) fn replace(&mut self, topics: &[FetchTopic]) {
         self.update(topics);
         if self.requested.len() < self.entries.len() {
@@ -193,7 +203,7 @@ impl Partitions {
             Slots::from_iter(left_out.map(|(number, _)| Slot(number))).into_iter().for_each(|slot| self.remove(slot));
         }
         if self.has_due() {
-            self.due = self.requested.iter().copied().filter(|slot| self[*slot].state == State::Due).collect();
+            self.due = self.requested.iter().copied().filter(|slot| self[*slot].state == ReadState::Due).collect();
         }
     }
 
@@ -221,14 +231,16 @@ impl Partitions {
         }
     }
 
-    /// Returns whether the slot had another home. A topic that is known by its name may have been created anew.
+    /// Records where the partition is read, and abandons a subscription at its previous shard and id. Returns whether
+    /// it had another one, as happens if a topic that is fetched by name is deleted and created again.
     pub(super) fn set_home(&mut self, slot: Slot, home: Option<(ShardId, PartitionId)>) -> bool {
         let left = std::mem::replace(&mut self[slot].home, home).filter(|earlier| Some(*earlier) != home);
         self.abandoned.extend(left.map(|(shard, _)| (shard, slot)));
         left.is_some()
     }
 
-    /// The shards must get these before the next read, which may use the same slots.
+    /// Takes the subscriptions that must be cancelled. Their shards must be told before the next read, which may reuse
+    /// the slots.
     pub(super) fn take_abandoned(&mut self) -> Vec<(ShardId, Slot)> {
         std::mem::take(&mut self.abandoned)
     }
@@ -237,9 +249,9 @@ impl Partitions {
         !self.due.is_empty()
     }
 
-    /// From now on, the session ignores the partition's subscription.
+    /// Marks a partition to be read again. From now on, the session ignores its subscription.
     pub(super) fn make_due(&mut self, slot: Slot) {
-        if std::mem::replace(&mut self[slot].state, State::Due) != State::Due {
+        if std::mem::replace(&mut self[slot].state, ReadState::Due) != ReadState::Due {
             self.due.push(slot);
         }
     }
@@ -250,21 +262,23 @@ impl Partitions {
     }
 
     pub(super) fn take_due(&mut self) -> Slots {
-        self.due.iter().for_each(|slot| self.entries[slot.0].state = State::InFetch);
+        self.due.iter().for_each(|slot| self.entries[slot.0].state = ReadState::InFetch);
         std::mem::take(&mut self.due)
     }
 
     pub(super) fn is_subscribed(&self, id: SubscriptionId) -> bool {
         let state = self.entries.get(id.slot.0).map(|entry| entry.state);
-        matches!(state, Some(State::Subscribed { read_number, .. }) if read_number == id.read_number)
+        matches!(state, Some(ReadState::Subscribed { read_number, .. }) if read_number == id.read_number)
     }
 
-    /// The fetch has the partition's records below `next_offset`, and the subscription brings the later ones.
+    /// Records that the fetch has the partition's records below `next_offset`, and that the subscription `id` brings
+    /// the later ones.
     pub(super) fn on_subscribed(&mut self, id: SubscriptionId, next_offset: i64) {
-        self[id.slot].state = State::Subscribed { read_number: id.read_number, next_offset };
+        self[id.slot].state = ReadState::Subscribed { read_number: id.read_number, next_offset };
     }
 
-    /// The client gets the partition up to its end. If it does not move its offset there, it gets the records again.
+    /// Records that the response has the partition's records up to the log's end. If the client's next request does not
+    /// continue there, the partition is read again.
     pub(super) fn on_served(&mut self, slot: Slot) {
         self.served.push(slot);
     }

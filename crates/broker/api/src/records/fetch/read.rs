@@ -1,5 +1,5 @@
-//! Reads the due partitions of a fetch, on all their shards at the same time. A read that reaches the end of a log
-//! subscribes to it.
+//! Reads those partitions of a fetch that have no subscription, on all their shards at the same time. A read that
+//! reaches the end of a log subscribes to it.
 
 use auth::acl::Operation;
 use kafka_protocol::ResponseError;
@@ -17,16 +17,16 @@ use crate::broker::Stopping;
 use crate::records::room;
 use crate::wire::frame::TOPIC_IDS_SINCE;
 
-/// A due partition that exists, and that the client may read.
-struct Target {
+/// A partition that this fetch must read, with its shard. It exists, and the client may read it.
+struct ReadTarget {
     slot: Slot,
     shard: ShardId,
     part: FetchPart,
 }
 
-type Targets = SmallVec<[Target; 1]>;
-/// The targets of one call.
-type Asked<'a> = SmallVec<[&'a Target; 4]>;
+type ReadTargets = SmallVec<[ReadTarget; 1]>;
+/// The partitions that one call to a shard reads.
+type CallTargets<'a> = SmallVec<[&'a ReadTarget; 4]>;
 
 impl Gathering<'_> {
     pub(super) async fn read_due(&mut self) -> Result<(), Stopping> {
@@ -43,7 +43,7 @@ impl Gathering<'_> {
         let wanted = targets.iter().fold(self.draft.bytes(), |sum, it| sum.saturating_add(it.part.bytes_max));
         self.draft.try_reserve(broker, wanted.min(self.terms.bytes_max));
         self.read(&targets).await?;
-        if let Some(bytes) = self.lacks_memory() {
+        if let Some(bytes) = self.missing_memory() {
             self.discard_draft();
             if let Some(grant) = room::await_grant(self.context, self.terms.deadline, bytes).await {
                 self.draft.on_granted(grant);
@@ -56,20 +56,21 @@ impl Gathering<'_> {
     }
 
     /// If the read must be repeated with more memory, returns the bytes that it needs.
-    fn lacks_memory(&self) -> Option<usize> {
+    fn missing_memory(&self) -> Option<usize> {
         let withheld = self.draft.all_fetched().find_map(|fetched| fetched.withheld_bytes);
         let lags = || self.draft.all_fetched().any(|fetched| fetched.has_more(self.terms.reader.isolation));
         let lacks = withheld.is_some() || self.draft.permit().is_none() && lags();
         lacks.then(|| withheld.unwrap_or(0).max(limits::SMALL_AMOUNT_BYTES_MAX))
     }
 
-    /// Gives each due partition its place in the draft, and refuses those that no shard may be asked for.
-    async fn take_targets(&mut self) -> Result<Targets, Stopping> {
+    /// Takes the partitions that must be read, and adds each to the draft. Those that are unknown or not authorized get
+    /// their error, and the others are returned.
+    async fn take_targets(&mut self) -> Result<ReadTargets, Stopping> {
         let broker = &self.context.broker;
         let due = self.partitions.take_due();
         broker.metrics.fetch_partitions.add(due.len() as u64);
-        self.draft.expect(due.len());
-        let mut targets = Targets::with_capacity(due.len());
+        self.draft.reserve_partitions(due.len());
+        let mut targets = ReadTargets::with_capacity(due.len());
         for (slot, found) in due.iter().zip(self.look_up(&due)) {
             match found {
                 Ok(partition) => targets.push(self.target(*slot, partition)),
@@ -83,7 +84,7 @@ impl Gathering<'_> {
             self.proven = Some(ids.zip(answers).filter_map(|(id, is_proven)| is_proven.then_some(id)).collect());
         }
         if let Some(proven) = &self.proven {
-            targets.iter_mut().for_each(|Target { part, .. }| part.is_in_doubt = !proven.contains(&part.partition));
+            targets.iter_mut().for_each(|ReadTarget { part, .. }| part.is_in_doubt = !proven.contains(&part.partition));
         }
         Ok(targets)
     }
@@ -108,7 +109,7 @@ impl Gathering<'_> {
         all.map(|found| found.map_err(|error: ResponseError| Failure::Refused(error.code()))).collect()
     }
 
-    fn target(&mut self, slot: Slot, partition: PartitionId) -> Target {
+    fn target(&mut self, slot: Slot, partition: PartitionId) -> ReadTarget {
         let shard = self.context.broker.shard_of(partition);
         let wanted = self.partitions[slot].wanted;
         if self.partitions.set_home(slot, Some((shard, partition))) || self.draft.fetched(slot).is_none() {
@@ -123,7 +124,7 @@ impl Gathering<'_> {
             last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| offset == wanted.offset),
             is_in_doubt: false,
         };
-        Target { slot, shard, part }
+        ReadTarget { slot, shard, part }
     }
 
     fn refuse(&mut self, slot: Slot, failure: Failure) {
@@ -131,7 +132,8 @@ impl Gathering<'_> {
         self.draft.set(slot, Err(failure));
     }
 
-    /// Checks the ACLs again, because one may have been deleted since the records were read.
+    /// Checks the ACLs again before the response is sent, because one may have been deleted since the records were
+    /// read.
     pub(super) fn refuse_revoked(&mut self) {
         if self.context.broker.security.watches_requests() && self.subscriptions.are_outdated(&self.terms.reader) {
             let slots = Slots::from_iter(self.draft.outcomes().iter().map(|(slot, _)| *slot));
@@ -141,8 +143,9 @@ impl Gathering<'_> {
         }
     }
 
-    /// Fills the draft's room. The shards first say what they have, and then read it in waves.
-    async fn read(&mut self, targets: &[Target]) -> Result<(), Stopping> {
+    /// Reads `targets` until the response is full. If there are several, the shards first report which have records.
+    /// Those are then read in rounds (see `wave`).
+    async fn read(&mut self, targets: &[ReadTarget]) -> Result<(), Stopping> {
         let unread = Unread::OnDisk { bytes_max: usize::MAX };
         let all = targets.iter().enumerate().map(|(index, it)| Wanted { index, bytes_max: it.part.bytes_max, unread });
         let mut all = SmallVec::<[_; 4]>::from_iter(all);
@@ -172,16 +175,16 @@ impl Gathering<'_> {
 
     async fn ask_shards(
         &mut self,
-        targets: &[Target],
+        targets: &[ReadTarget],
         wave: impl Iterator<Item = Wanted>,
         mut first_batch_bytes_max: Option<usize>,
     ) -> Result<(), Stopping> {
         let RequestContext { broker, session, .. } = self.context;
-        let mut calls = SmallVec::<[(ShardId, Asked<'_>, ShardFetch); 1]>::new();
+        let mut calls = SmallVec::<[(ShardId, CallTargets<'_>, ShardFetch); 1]>::new();
         for Wanted { index, bytes_max, unread } in wave {
             let target = &targets[index];
             let place = calls.binary_search_by_key(&target.shard, |(known, ..)| *known).unwrap_or_else(|place| {
-                calls.insert(place, (target.shard, Asked::new(), self.terms.call(first_batch_bytes_max.take())));
+                calls.insert(place, (target.shard, CallTargets::new(), self.terms.call(first_batch_bytes_max.take())));
                 place
             });
             let (_, asked, call) = &mut calls[place];
@@ -218,8 +221,8 @@ impl Gathering<'_> {
         Ok(())
     }
 
-    fn add_all(&mut self, asked: &[&Target], read_number: u64, outcomes: Vec<FetchOutcome>) {
-        for (Target { slot, part, .. }, outcome) in asked.iter().zip(outcomes) {
+    fn add_all(&mut self, asked: &[&ReadTarget], read_number: u64, outcomes: Vec<FetchOutcome>) {
+        for (ReadTarget { slot, part, .. }, outcome) in asked.iter().zip(outcomes) {
             let outcome = outcome.map_err(|error| Failure::Unread(part.partition, error));
             self.add(SubscriptionId { slot: *slot, read_number }, outcome);
         }

@@ -17,8 +17,8 @@ use crate::{Close, RequestContext};
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 16;
 
-/// Returns the size of the records.
-pub(super) fn count(context: &RequestContext, partitions: &Partitions, draft: &Draft) -> usize {
+/// Counts the response's records in the metrics and in the client's usage, and returns their size in bytes.
+pub(super) fn count_sent(context: &RequestContext, partitions: &Partitions, draft: &Draft) -> usize {
     let mut records = 0;
     let mut bytes = 0;
     for (slot, outcome) in draft.outcomes() {
@@ -39,7 +39,7 @@ pub(super) fn encode(
 ) -> Result<EncodedResponse, Close> {
     let broker = &context.broker;
     let permit = draft.take_permit();
-    let changed = tell(&mut session.partitions, &draft);
+    let changed = record_sent_offsets(&mut session.partitions, &draft);
     let partitions = &session.partitions;
     let image = broker.shard.cx.view.borrow_image();
     let mut hints = LeaderHints::new(&image, broker, context.session.listener);
@@ -47,8 +47,8 @@ pub(super) fn encode(
         let known = &partitions[*slot];
         let entry = match draft.outcome(*slot) {
             Some(Ok(fetched)) => Entry::Fetched(fetched),
-            Some(Err(failure)) => failed(context, *failure, &image, &mut hints),
-            None => Entry::Unchanged(known.told.expect("a partition is due until the client has its offsets")),
+            Some(Err(failure)) => failed_entry(context, *failure, &image, &mut hints),
+            None => Entry::Unchanged(known.last_sent.expect("a partition is due until the client has its offsets")),
         };
         Listed { topic: &known.topic, index: known.index, entry }
     };
@@ -61,24 +61,32 @@ pub(super) fn encode(
     Ok(EncodedResponse { frame, close_after: redirects(broker, partitions.ids()), is_backlog })
 }
 
-/// Remembers the offsets that the client gets, and returns the partitions of which it learns anything new.
-fn tell(partitions: &mut Partitions, draft: &Draft) -> Slots {
+/// Remembers the offsets that this response sends for each partition, and returns the partitions that have news for the
+/// client.
+fn record_sent_offsets(partitions: &mut Partitions, draft: &Draft) -> Slots {
     let changed = draft.outcomes().iter().filter(|(slot, outcome)| {
         let fetched = outcome.as_ref().ok().filter(|fetched| !fetched.redirects());
-        let before = std::mem::replace(&mut partitions[*slot].told, fetched.map(Offsets::of));
+        let before = std::mem::replace(&mut partitions[*slot].last_sent, fetched.map(Offsets::of));
         fetched.is_none_or(|fetched| !fetched.records.is_empty() || before != Some(Offsets::of(fetched)))
     });
     changed.map(|(slot, _)| *slot).collect()
 }
 
-/// The entry names the current leader if the client asked the wrong broker, or sent an outdated leader epoch (KIP-951).
-fn failed(context: &RequestContext, failure: Failure, image: &Image, hints: &mut LeaderHints<'_>) -> Entry<'static> {
+/// Builds the response's entry for a partition with an error. It names the current leader if the client asked the wrong
+/// broker, or sent an outdated leader epoch (KIP-951).
+fn failed_entry(
+    context: &RequestContext,
+    failure: Failure,
+    image: &Image,
+    hints: &mut LeaderHints<'_>,
+) -> Entry<'static> {
     let code = match failure {
         Failure::Refused(code) => code,
         Failure::Unread(_, error) => context.header.code(&error),
     };
     context.broker.metrics.error(code);
-    // A client would apply the leader epoch of a hidden topic to the next topic of that name.
+    // Give no hint for a deleted topic that is only kept for undeletion: the client would apply its leader epoch to the
+    // next topic of that name.
     let listed = |id: model::PartitionId| image.listed_topic(id.topic_id)?.partition(id.partition);
     let hint = match failure {
         _ if context.header.version < LEADER_HINTS_SINCE => None,

@@ -34,7 +34,7 @@ const FINAL_EPOCH: i32 = -1;
 
 /// Holds a connection's sessions between its fetches, which run one at a time.
 #[derive(Default)]
-pub(crate) struct SessionPlace {
+pub(crate) struct ConnectionSessions {
     named: Cell<Option<Box<FetchSession>>>,
     unnamed: Cell<Option<Box<FetchSession>>>,
 }
@@ -46,12 +46,13 @@ pub(super) struct FetchSession {
     uses_topic_ids: bool,
     pub(super) partitions: Partitions,
     pub(super) subscriptions: Subscriptions,
-    /// `None`: the session ends with this fetch.
+    /// The session's part of the memory budget. `None` if it has got none, and therefore ends with this fetch.
     memory: Option<SessionMemory>,
 }
 
-impl SessionPlace {
-    /// Returns the session in which the request runs, with the request's partitions.
+impl ConnectionSessions {
+    /// Takes the session in which the request runs out of the connection, or creates one, and applies the request's
+    /// partitions to it.
     pub(super) fn take_for(
         &self,
         context: &RequestContext,
@@ -141,7 +142,8 @@ impl FetchSession {
         }
     }
 
-    /// Fails if the session outgrows the budget. The client then sends a full fetch.
+    /// Applies an incremental request to the session. Fails if the session outgrows the memory budget; the client then
+    /// sends a full fetch.
     fn update(&mut self, broker: &Broker, request: &FetchRequest) -> Result<(), ResponseError> {
         self.epoch = request.session_epoch;
         self.partitions.update(&request.topics);
@@ -155,7 +157,7 @@ impl FetchSession {
         self.id != NO_SESSION
     }
 
-    /// Whether the request has opened a named session.
+    /// Whether the current request is the one that has opened this named session.
     pub(super) fn is_opening(&self) -> bool {
         self.is_named() && self.epoch == FIRST_EPOCH
     }

@@ -14,10 +14,13 @@ use smallvec::SmallVec;
 use crate::broker::{Broker, SessionKind, SessionMemory};
 
 const CREDIT_BYTES_MIN: usize = 16 << 10;
-/// One feed takes at most this fraction of the spare memory, so that later consumers get a credit too.
+/// The credit of one feed is at most the budget's free memory divided by this number, so that later consumers get a
+/// credit too.
 const CREDIT_FRACTION: usize = 16;
+/// A feed's credit is halved if it has not run low for this long.
 const CREDIT_KEPT_FOR: Duration = Duration::from_secs(10);
 
+/// A fetch session's subscriptions, through which the shards push new records to it.
 pub(super) struct Subscriptions {
     broker: Rc<Broker>,
     pub(super) feed: Feed,
@@ -25,7 +28,7 @@ pub(super) struct Subscriptions {
     credit_kept_until: Monotonic,
     shards: BTreeSet<ShardId>,
     last_read_number: u64,
-    /// The reader, and the version of the metadata, for which the subscriptions hold.
+    /// The consumer's settings and the version of the metadata with which the subscriptions were made.
     made_for: Option<(Reader, u64)>,
 }
 
@@ -44,12 +47,14 @@ impl Subscriptions {
         }
     }
 
-    /// Whether the reader or the metadata has changed, which may concern ACLs, topics or the nearest replica.
+    /// Whether the subscriptions must be made anew, because the consumer's settings or the metadata have changed. That
+    /// may affect ACLs, topics or the nearest replica.
     pub(super) fn are_outdated(&self, reader: &Reader) -> bool {
         self.made_for.as_ref().is_none_or(|(known, version)| known != reader || *version != self.version())
     }
 
-    /// All partitions are about to be read again.
+    /// Records the consumer's settings and the metadata's version for new subscriptions. The caller then reads all
+    /// partitions again.
     pub(super) fn on_renewed(&mut self, reader: &Reader) {
         self.made_for = Some((reader.clone(), self.version()));
     }
@@ -58,8 +63,8 @@ impl Subscriptions {
         self.broker.shard.cx.view.borrow_image().version_without_tiers()
     }
 
-    /// Doubles a credit that runs low, and halves one that has not done so for a while. Without credit, each change
-    /// costs a read.
+    /// Adapts the feed's credit, which is the memory for records that shards push ahead of a fetch. It doubles when it
+    /// runs low, and halves when it has not for a while. Without credit, new records always cost a call to their shard.
     pub(super) fn adjust_credit(&mut self) {
         let Some(memory) = &mut self.credit else { return };
         let now = self.broker.rt.now();
@@ -78,14 +83,15 @@ impl Subscriptions {
         self.credit_kept_until = now.after(CREDIT_KEPT_FOR);
     }
 
-    /// What goes with a read of these slots.
+    /// Builds the part of a read on `shard` that subscribes to the partitions in `slots`.
     pub(super) fn subscribe(&mut self, shard: ShardId, slots: SmallVec<[Slot; 2]>) -> Subscribe {
         self.shards.insert(shard);
         self.last_read_number += 1;
         Subscribe { feed: self.feed.sender().clone(), read_number: self.last_read_number, slots }
     }
 
-    /// The calls are not awaited. They cannot pile up, because the shard has answered a read for each slot.
+    /// Tells the shards to end these subscriptions, without awaiting their replies. The calls cannot pile up, because
+    /// each slot that is cancelled follows a read that the shard has answered.
     pub(super) fn cancel(&self, mut abandoned: Vec<(ShardId, Slot)>) {
         abandoned.sort_unstable();
         for of_shard in abandoned.chunk_by(|one, next| one.0 == next.0) {

@@ -14,7 +14,7 @@ const PAGE_BYTES: usize = storage::log::PAGE_BYTES as usize;
 /// A partition that has records for the consumer.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted {
-    /// The partition's index among those that are read.
+    /// The partition's index in the list of partitions that the fetch reads.
     pub(super) index: usize,
     pub(super) bytes_max: usize,
     pub(super) unread: Unread,

@@ -43,8 +43,9 @@ impl Offsets {
     }
 }
 
+/// One partition of a fetch response, ready to be encoded.
 pub(super) struct Listed<'a> {
-    /// Neighbours that point to the same key are listed under one topic.
+    /// The partition's topic. Consecutive entries that point to the same key are written under one topic.
     pub(super) topic: &'a TopicKey,
     pub(super) index: i32,
     pub(super) entry: Entry<'a>,
@@ -82,7 +83,7 @@ pub(super) fn write(
             match entry {
                 Entry::Fetched(fetched) if fetched.diverging.is_none() => write_records(&mut writer, *index, fetched),
                 Entry::Unchanged(offsets) => write_records(&mut writer, *index, &offsets.without_records()),
-                Entry::Fetched(_) | Entry::Failed(..) => writer.encode(&for_library(*index, entry))?,
+                Entry::Fetched(_) | Entry::Failed(..) => writer.encode(&to_partition_data(*index, entry))?,
             }
         }
         writer.end_struct();
@@ -113,7 +114,7 @@ fn write_records(writer: &mut FrameWriter, index: i32, fetched: &Fetched) {
     writer.end_struct();
 }
 
-fn for_library(index: i32, entry: &Entry<'_>) -> PartitionData {
+fn to_partition_data(index: i32, entry: &Entry<'_>) -> PartitionData {
     let (fetched, code, leader) = match entry {
         Entry::Fetched(fetched) => (*fetched, error::NONE, None),
         Entry::Unchanged(offsets) => (&offsets.without_records(), error::NONE, None),
@@ -182,7 +183,7 @@ mod tests {
             let mut listed = Vec::new();
             for (topic, kinds) in topics.iter().filter(|(_, kinds)| !kinds.is_empty()) {
                 listed.extend(kinds.iter().map(|kind| Listed { topic, index: *kind, entry: entry(*kind) }));
-                let partitions = kinds.iter().map(|kind| for_library(*kind, &entry(*kind))).collect();
+                let partitions = kinds.iter().map(|kind| to_partition_data(*kind, &entry(*kind))).collect();
                 let named = FetchableTopicResponse::default().with_topic(topic.1.clone()).with_topic_id(topic.0);
                 expected.responses.push(named.with_partitions(partitions));
             }

@@ -42,7 +42,8 @@ struct Check<'a> {
 }
 
 pub(super) async fn start(context: &RequestContext, request: ProduceRequest) -> Result<Pending, Close> {
-    let (broker, header) = (context.broker.clone(), context.header);
+    let broker = context.broker.clone();
+    let header = context.header;
     if request.acks == 0 {
         return Err(Close::RefusedWithoutAcks("a take-over needs acknowledgements".to_owned()));
     }
@@ -129,7 +130,9 @@ impl Check<'_> {
                 Refusal { message: format!("at byte {position} of the span {span:?}: {}", refusal.message), ..refusal }
             })?;
             self.context.session.account.on_produced(&header);
-            (position, left.start, count) = (position + header.batch_bytes, header.end_offset(), count + 1);
+            position += header.batch_bytes;
+            left.start = header.end_offset();
+            count += 1;
         }
         if self.batches + count > IMPORT_BATCHES_MAX || self.offsets + offsets > IMPORT_OFFSETS_MAX {
             let why = "the request has too many batches or offsets: send this partition again";

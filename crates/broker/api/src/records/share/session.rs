@@ -10,8 +10,8 @@
 //! connection that closes during a fetch drops both. A connection with a session stays on its shard, which keeps the
 //! session's calls in order.
 //! *Why* a forgotten partition keeps its locks: the application may still be working on those records.
-//! *Why* a broker that stops releases nothing: that would count a delivery, although the record is not to blame. The
-//! locks end with the process.
+//! *Why* a broker that stops releases no records: a release counts as a failed delivery, although nothing is wrong with
+//! the record. The locks end with the process.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -164,7 +164,7 @@ impl Session {
         self.id.clone()
     }
 
-    /// A partition in both lists is forgotten.
+    /// Adds and removes partitions of the session. A partition in both lists is removed.
     ///
     /// # Errors
     /// The session has outgrown the budget, and must be dropped.

@@ -26,8 +26,9 @@ use crate::records::share::{Key, Lookup, Refusal, Session};
 
 /// The longest wait of a fetch with an error, if the fetch before had one too. Java's consumer makes no pause itself.
 const REPEATED_ERROR_WAIT: Duration = Duration::from_millis(50);
-/// The pauses of a fetch that has found records, but fewer bytes than it wants.
-const MEASURING: Backoff = Backoff::from_millis(2, 50);
+/// The pauses between checks of the available bytes, while a share fetch has found records but fewer than its
+/// `min_bytes`.
+const MIN_BYTES_BACKOFF: Backoff = Backoff::from_millis(2, 50);
 
 pub(super) struct Terms {
     pub(super) mode: AcquireMode,
@@ -82,8 +83,9 @@ impl Acquisition {
         self.shards.iter().flat_map(|(_, parts)| parts).map(|(_, id)| *id)
     }
 
-    /// Asks the added partitions for no records. Their shards then load the group's progress, and choose a start that
-    /// the coordinator has left open, even if a full response or a quota keeps this fetch from reading them.
+    /// Sends a request for zero records to the shards of the partitions that were just added to the session. The shards
+    /// then load the group's progress, and choose a start offset if the coordinator has not. This happens even if a
+    /// full response or a quota keeps this fetch from reading those partitions.
     pub(super) async fn join_added(&self, broker: &Broker, session: &mut Session) -> Result<(), Stopping> {
         let calls = self.added.iter().map(|(shard, parts)| {
             let call = AcquireShares {
@@ -112,7 +114,8 @@ impl Acquisition {
         session: &mut Session,
         terms: &Terms,
     ) -> Result<(), Stopping> {
-        let (broker, mut deadline) = (&context.broker, terms.deadline);
+        let broker = &context.broker;
+        let mut deadline = terms.deadline;
         while !self.shards.is_empty() || !self.refused.is_empty() {
             if terms.bytes_min > 1 && self.refused.is_empty() {
                 Box::pin(self.await_bytes(context, session, terms.bytes_min.min(terms.bytes_max), deadline)).await?;
@@ -146,8 +149,8 @@ impl Acquisition {
         Ok(())
     }
 
-    /// Waits until the partitions together have `bytes_min`, or one has an error. It locks nothing meanwhile: the locks
-    /// would run out, and keep the records from consumers that want them at once.
+    /// Waits until the partitions together have `bytes_min` available, or one has an error. It locks no records
+    /// meanwhile: the locks would run out, and would keep the records from consumers that want them at once.
     async fn await_bytes(
         &mut self,
         context: &RequestContext,
@@ -157,7 +160,7 @@ impl Acquisition {
     ) -> Result<(), Stopping> {
         let broker = &context.broker;
         let measuring = async {
-            let mut backoff = MEASURING;
+            let mut backoff = MIN_BYTES_BACKOFF;
             while broker.rt.now() < deadline {
                 match self.measure(broker, session).await? {
                     Some(0) if self.wait(context, session, deadline).await => {}

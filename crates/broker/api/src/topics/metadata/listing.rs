@@ -1,7 +1,7 @@
-//! A Metadata response whose topics are encoded one by one, with pauses.
+//! A Metadata response whose topics are encoded one by one, so that the handler can yield in between.
 //!
-//! *Why* not the library's struct: it takes two allocations for each partition, and is encoded and freed at once. A test
-//! compares both in every version.
+//! *Why* not the protocol library's `MetadataResponse`: it takes two allocations for each partition, and is encoded and
+//! freed without a chance to yield. A test compares the bytes of both in every version.
 
 use std::ops::Range;
 
@@ -16,13 +16,15 @@ use crate::wire::frame::FrameWriter;
 use crate::wire::response::Response;
 use crate::{Close, EncodedResponse, Header, RequestContext};
 
-/// The most that follows a topic's partitions: its authorized operations, and the number of its tagged fields.
+/// The most bytes that follow a topic's partitions in the response: its authorized operations, and the number of its
+/// tagged fields.
 const TOPIC_END_BYTES: usize = 5;
 
+/// A Metadata response whose topics are already encoded.
 pub(crate) struct Listing {
-    /// All fields but the topics.
+    /// All fields of the response except for the topics.
     pub(crate) cluster: MetadataResponse,
-    /// The rule of authorization may remove topics, and restrict their operations.
+    /// The topics of the response. Authorization may still remove some, and restrict their operations.
     pub(crate) topics: Vec<ListedTopic>,
     encoded: FrameWriter,
 }
@@ -32,12 +34,12 @@ pub(crate) struct ListedTopic {
     pub(crate) authorized_operations: i32,
     /// The errors of the topic and of its partitions.
     pub(crate) errors: Vec<Code>,
-    /// Where `Listing::encoded` has its fields, up to the last partition.
-    place: Range<usize>,
+    /// The range of `Listing::encoded` that holds this topic's fields, up to its last partition.
+    encoded_range: Range<usize>,
 }
 
 impl Listing {
-    /// `bytes` is the expected size of the topics.
+    /// Begins a response without topics. `bytes` is the expected size of the encoded topics.
     pub(super) fn new(header: Header, cluster: MetadataResponse, bytes: usize) -> Listing {
         Listing { cluster, topics: Vec::new(), encoded: FrameWriter::new(header, bytes) }
     }
@@ -59,14 +61,14 @@ impl Listing {
             name: topic.name,
             authorized_operations: topic.topic_authorized_operations,
             errors: Vec::from_iter((topic.error_code != NONE).then_some(topic.error_code)),
-            place: start..writer.out.len(),
+            encoded_range: start..writer.out.len(),
         });
     }
 
     pub(super) fn add_partition(&mut self, partition: &MetadataResponsePartition) -> Result<(), Close> {
         self.encoded.encode(partition)?;
         let topic = self.topics.last_mut().expect("a partition follows its topic");
-        topic.place.end = self.encoded.out.len();
+        topic.encoded_range.end = self.encoded.out.len();
         if partition.error_code != NONE {
             topic.errors.push(partition.error_code);
         }
@@ -88,7 +90,7 @@ impl Listing {
         }
         writer.length(self.topics.len());
         for topic in &self.topics {
-            writer.out.put_slice(&self.encoded.out[topic.place.clone()]);
+            writer.out.put_slice(&self.encoded.out[topic.encoded_range.clone()]);
             if writer.version >= 8 {
                 writer.out.put_i32(topic.authorized_operations);
             }
@@ -111,8 +113,8 @@ impl Response for Listing {
     }
 
     fn bytes_to_encode(&self, header: Header) -> Option<usize> {
-        let topic_bytes: usize = self.topics.iter().map(|topic| topic.place.len() + TOPIC_END_BYTES).sum();
-        // The number of topics may take more bytes than a zero does.
+        let topic_bytes: usize = self.topics.iter().map(|topic| topic.encoded_range.len() + TOPIC_END_BYTES).sum();
+        // Add room for the count of topics, whose varint may be longer than that of the empty list in `cluster`.
         Some(self.cluster.compute_size(header.version).ok()? + size_of::<i32>() + topic_bytes)
     }
 
