@@ -49,7 +49,7 @@ pub(super) struct Sample {
     pub(super) produced: f64,
     pub(super) consumed: f64,
     pub(super) records: f64,
-    /// Seconds of processor time, without polling.
+    /// The seconds of processor time that the shard has worked, without the time spent busy-polling.
     pub(super) busy: f64,
     /// The number of connections that were refused, or could not be accepted.
     pub(super) refused: u64,

@@ -23,7 +23,7 @@ pub(crate) async fn measure(shared: Arc<Shared>) {
     while !shared.has_started() {
         tokio::time::sleep(INTERVAL / 20).await;
     }
-    // A blocked shard holds up the round. The window then grows old, and gives no figures.
+    // A blocked shard delays this collection. The window's figures then grow too old, and it stops reporting them.
     while let Some(tallies) = shared.link.tallies.ask(()).await {
         lock(&shared.reporter).window.on_round(tallies, lock(&shared.renderer).lists(), now());
         tokio::time::sleep(INTERVAL).await;

@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use super::excerpt::{Excerpt, label};
 use super::history::{History, Sample};
 use super::lag::{self, watch::Watch};
-use super::load::window::Window;
+use super::load::window::LoadWindow;
 use super::{now, timeline};
 pub(super) use groups::{GROUPS_MAX, Group};
 pub(super) use troubles::FULL_SHARE;
@@ -75,7 +75,7 @@ pub(super) struct Report {
     pub(super) disks: Vec<Disk>,
     /// The newest first.
     pub(super) history: Vec<Sample>,
-    /// Of the produce requests of the last seconds.
+    /// The latencies of the produce requests of the last seconds.
     pub(super) produce_times: Option<Times>,
     pub(super) topics: BTreeMap<String, Topic>,
     /// By `TOPIC-PARTITION`.
@@ -101,7 +101,7 @@ pub(super) struct Report {
 pub(super) struct Shard {
     /// The share of one processor that it has used lately.
     pub(super) busy: f64,
-    /// The share of the time in which it has waited for one.
+    /// The fraction of the time in which the shard has waited for a processor.
     pub(super) waiting: Option<f64>,
     pub(super) p99_ms: Option<f64>,
     pub(super) replicas: i64,
@@ -157,7 +157,7 @@ pub(super) struct Reporter {
     /// For each directory, the bytes that its limit has deleted, and when they last grew.
     deletions: BTreeMap<String, (u64, Instant)>,
     pub(super) watch: Watch,
-    pub(super) window: Window,
+    pub(super) window: LoadWindow,
 }
 
 impl Reporter {
@@ -166,7 +166,7 @@ impl Reporter {
         Reporter {
             me,
             history: History::new(metrics.shards.len(), started),
-            window: Window::new(metrics.clone(), me, started),
+            window: LoadWindow::new(metrics.clone(), me, started),
             metrics,
             started,
             rates,
@@ -191,7 +191,8 @@ impl Reporter {
 
     pub(super) fn report(&self, question: &Question, lists: &Lists) -> Report {
         let (groups, group_count) = groups::worst(&self.watch, question);
-        let (topics, metrics) = (self.topics(question, lists), &self.metrics);
+        let topics = self.topics(question, lists);
+        let metrics = &self.metrics;
         let shards = metrics.shards.iter().zip(&self.history.shards).enumerate().map(|(number, (shard, last))| {
             let rates = self.window.shard(number, now()).unwrap_or_default();
             Shard {

@@ -21,8 +21,8 @@ impl JournalBounds {
     /// Maximum size of a journal file. The gain from a larger file would not justify the extra memory.
     pub const FILE_BYTES_MAX: usize = 32 << 20;
 
-    /// The largest journal file for each of this many shards. The journals of a broker are all read after a
-    /// crash; and the more shards there are, the fewer logs each has.
+    /// The size limit of a journal file on a broker with `shards` shards. It falls with their number, because all
+    /// journals must be read after a crash, and because each shard then has fewer logs.
     pub fn file_bytes_for(shards: usize) -> u64 {
         ((256 / shards as u64).max(4) << 20).min(JournalBounds::FILE_BYTES_MAX as u64)
     }

@@ -1,4 +1,5 @@
-//! How far the read caches and tails may grow into free memory, and which shard gives how much of that back.
+//! How far the read caches and the logs' tails in memory may grow into free memory, and which shard gives how much of
+//! that back.
 //!
 //! *Which core*: any; pure.
 
@@ -10,7 +11,7 @@ pub struct MemoryLeft {
     /// How much of `total_bytes` the process can still allocate.
     pub left_bytes: u64,
     pub total_bytes: u64,
-    /// The growth of all shards' read caches and tails, as they last reported it.
+    /// The bytes by which all shards' read caches and tails have grown beyond their budgets, as they last reported it.
     pub grown_bytes: usize,
 }
 

@@ -50,7 +50,7 @@ impl Slots {
     }
 }
 
-/// Further brokers that follow one shard have no histogram.
+/// The most followers for which a shard keeps a histogram of lag. Further brokers get none.
 const BROKERS_MAX: usize = 256;
 
 /// A histogram of times for each broker that has followed a shard.
@@ -63,7 +63,8 @@ impl Default for LatencyByBroker {
 }
 
 impl LatencyByBroker {
-    /// Only the shard may call it. The search begins at the broker's id, so it usually ends at the first slot.
+    /// Returns the histogram of `broker`, and creates it if necessary; `None` if all slots are taken. Only the shard's
+    /// thread may call this. The search begins at the slot of the broker's id, so it usually ends there.
     pub(crate) fn of(&self, broker: i32) -> Option<&LatencyMs> {
         (0..BROKERS_MAX).find_map(|step| {
             let slot = &self.0[(broker.cast_unsigned() as usize + step) % BROKERS_MAX];

@@ -49,7 +49,8 @@ impl Counter {
         self.0.store(self.0.load(Relaxed).wrapping_add(count), Relaxed);
     }
 
-    /// For a counter that several threads write. None of them may use [`Counter::add`].
+    /// Adds `count` atomically, for a counter that several threads write. None of those threads may use
+    /// [`Counter::add`].
     pub fn add_from_any_thread(&self, count: u64) {
         self.0.fetch_add(count, Relaxed);
     }
@@ -97,7 +98,7 @@ impl Instrument for Gauge {
     }
 }
 
-/// The time that some spans cover together. What overlaps counts once.
+/// The total time covered by some time spans, in which overlaps count only once.
 #[derive(Debug, Default)]
 pub struct CoveredTime {
     pub ns: Counter,

@@ -62,7 +62,7 @@ pub struct Metrics {
     pub security: Arc<SecurityMetrics>,
     /// Set once the data directories are open.
     pub directories: OnceLock<Vec<Arc<DirectoryMetrics>>>,
-    /// Set once the executors run, unless they use io_uring.
+    /// Why the broker runs without io_uring. It is set when the executors start, and stays empty if they use io_uring.
     pub without_io_uring: OnceLock<runtime::NoIoUring>,
 }
 

@@ -1,6 +1,6 @@
 //! Why the broker closes or refuses a client's connection, and a counter for each reason.
 //!
-//! *Why* unused reasons are shown too: Prometheus sees no increase in the first value of a series.
+//! *Why* reasons with a count of zero are exported too: Prometheus sees no increase in the first value of a series.
 
 use super::instrument::{Counter, Instrument, Reading, Type};
 

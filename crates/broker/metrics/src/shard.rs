@@ -289,9 +289,9 @@ metric_set! {
         inherited_leftovers: LastError;
         /// The processor time of the shard's thread.
         cpu: ThreadClock;
-        /// The time with a flush cycle in flight.
+        /// The total time in which at least one flush cycle was in flight.
         flushing: CoveredTime;
-        /// The parts of `replication_lag`.
+        /// `replication_lag`, broken down by follower.
         lag_by_follower: LatencyByBroker;
     }
 }

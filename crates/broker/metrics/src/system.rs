@@ -74,7 +74,7 @@ pub struct ThreadClock(OnceLock<Thread>);
 #[derive(Debug)]
 struct Thread {
     clock: libc::clockid_t,
-    /// Its directory, relative to /proc.
+    /// The thread's directory, relative to /proc.
     dir: Option<PathBuf>,
     activity: Arc<Activity>,
 }
@@ -100,7 +100,7 @@ impl ThreadClock {
         self.0.get().map_or(Duration::ZERO, |thread| self.read().saturating_sub(thread.activity.polling_time()))
     }
 
-    /// All zeros before the thread has begun.
+    /// The counters of the thread's executor. They are all zero until the thread has called [`ThreadClock::attach`].
     pub fn activity(&self) -> Arc<Activity> {
         self.0.get().map(|thread| thread.activity.clone()).unwrap_or_default()
     }
@@ -109,12 +109,12 @@ impl ThreadClock {
     pub fn waiting(&self) -> Option<Duration> {
         let text = fs::read_to_string(Path::new("/proc").join(self.0.get()?.dir.as_ref()?).join("schedstat")).ok()?;
         let waiting = text.split(' ').nth(1)?.parse().ok()?;
-        // A kernel that does not count this shows only zeros.
+        // A kernel without scheduler statistics shows only zeros.
         (text.trim() != "0 0 0").then(|| Duration::from_nanos(waiting))
     }
 }
 
-/// Of all threads.
+/// The processor time that all threads of this process have used.
 pub fn process_cpu_time() -> Option<Duration> {
     read_clock(libc::CLOCK_PROCESS_CPUTIME_ID)
 }

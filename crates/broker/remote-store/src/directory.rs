@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::progress::Progress;
+use crate::progress::RequestProgress;
 use crate::{Change, NAMES_MAX, Page, Part, StoreError, sizes, span};
 
 /// The file by which the operator declares a directory to be a store.
@@ -43,7 +43,7 @@ impl Directory {
         Directory { root, needs_marker, last_sweep: Mutex::new(None) }
     }
 
-    pub(crate) fn read(&self, key: &str, part: Part, progress: &Progress) -> Result<Vec<Bytes>, StoreError> {
+    pub(crate) fn read(&self, key: &str, part: Part, progress: &RequestProgress) -> Result<Vec<Bytes>, StoreError> {
         let path = self.root.join(key);
         let failed = |error| failure("read", &path, &error);
         self.while_marked(|| {
@@ -80,7 +80,7 @@ impl Directory {
         folder: &str,
         prefix: &str,
         after: Option<String>,
-        progress: &Progress,
+        progress: &RequestProgress,
     ) -> Result<Page, StoreError> {
         let (path, after) = (self.root.join(folder), after.unwrap_or_default());
         let page = || -> io::Result<Page> {
@@ -100,7 +100,7 @@ impl Directory {
         self.while_marked(|| page().map_err(|error| failure("list", &path, &error)))
     }
 
-    pub(crate) fn change(&self, key: &str, change: Change, progress: &Progress) -> Result<(), StoreError> {
+    pub(crate) fn change(&self, key: &str, change: Change, progress: &RequestProgress) -> Result<(), StoreError> {
         let path = self.root.join(key);
         let pruned = |removed| if_present(removed).and_then(|_| self.prune(&path));
         self.while_marked(|| {
@@ -114,7 +114,7 @@ impl Directory {
         })
     }
 
-    fn put(&self, path: &Path, pieces: &[Bytes], progress: &Progress) -> io::Result<()> {
+    fn put(&self, path: &Path, pieces: &[Bytes], progress: &RequestProgress) -> io::Result<()> {
         if !self.needs_marker {
             self.create_root()?;
         }
@@ -160,7 +160,7 @@ impl Directory {
     }
 
     /// Now and then removes what crashed puts have left. After a failure, the next sweep tries again.
-    fn sweep(&self, progress: &Progress) {
+    fn sweep(&self, progress: &RequestProgress) {
         {
             let mut last = self.last_sweep.lock().unwrap_or_else(PoisonError::into_inner);
             if last.is_some_and(|last| last.elapsed() < PARTIAL_AGE_MAX) {
@@ -197,7 +197,7 @@ impl Directory {
 
 /// Flushes in steps, because the page cache takes everything at once, and one long flush would show no progress. On a
 /// fast file system the steps grow quickly.
-fn write(path: &Path, pieces: &[Bytes], progress: &Progress) -> io::Result<()> {
+fn write(path: &Path, pieces: &[Bytes], progress: &RequestProgress) -> io::Result<()> {
     // Large chunks bypass the buffer.
     let mut file = BufWriter::with_capacity(64 << 10, File::create_new(path)?);
     let (mut step, mut unflushed, mut began) = (STEP_BYTES, 0, Instant::now());
@@ -216,7 +216,7 @@ fn write(path: &Path, pieces: &[Bytes], progress: &Progress) -> io::Result<()> {
 }
 
 /// As [`fs::remove_dir_all`], which shows no progress. It follows no symbolic link either.
-fn remove_folder(path: &Path, progress: &Progress) -> io::Result<()> {
+fn remove_folder(path: &Path, progress: &RequestProgress) -> io::Result<()> {
     if path.is_symlink() {
         return fs::remove_file(path);
     }

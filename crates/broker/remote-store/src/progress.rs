@@ -25,19 +25,19 @@ impl Queue {
         Arc::new(Queue { places: Arc::new(Semaphore::new(places)), limit, moved: Latest::now() })
     }
 
-    pub(crate) fn join(self: &Arc<Queue>) -> Arc<Progress> {
-        Arc::new(Progress { queue: self.clone(), moved: Latest::now(), is_waiting: AtomicBool::new(false) })
+    pub(crate) fn join(self: &Arc<Queue>) -> Arc<RequestProgress> {
+        Arc::new(RequestProgress { queue: self.clone(), moved: Latest::now(), is_waiting: AtomicBool::new(false) })
     }
 }
 
-/// The progress of one request.
-pub(crate) struct Progress {
+/// When one request to the store last made progress, and whether it still waits for its place in the queue.
+pub(crate) struct RequestProgress {
     queue: Arc<Queue>,
     moved: Latest,
     is_waiting: AtomicBool,
 }
 
-impl Progress {
+impl RequestProgress {
     pub(crate) fn note(&self) {
         let now = Instant::now();
         self.moved.raise(now);

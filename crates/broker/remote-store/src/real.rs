@@ -14,7 +14,7 @@ use url::Url;
 
 use crate::directory::Directory;
 use crate::location::Location;
-use crate::progress::{Progress, Queue};
+use crate::progress::{Queue, RequestProgress};
 use crate::s3::S3;
 use crate::{Change, Page, Part, StoreError};
 
@@ -128,7 +128,7 @@ impl RealStore {
     async fn unblock<T: Send + 'static>(
         &self,
         queue: &Arc<Queue>,
-        work: impl FnOnce(&Progress) -> Result<T, StoreError> + Send + 'static,
+        work: impl FnOnce(&RequestProgress) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let progress = queue.join();
         let watcher = progress.clone();

@@ -20,7 +20,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
 use url::Url;
 
-use crate::progress::Progress;
+use crate::progress::RequestProgress;
 use crate::{Change, Cursor, Options, Page, StoreError};
 use explain::Account;
 use retry::Lane;
@@ -127,7 +127,7 @@ impl S3 {
 
     /// Sockets and proxies buffer megabytes, and while a slow link drains those, a put looks frozen. So the answer to a
     /// small read then counts as the put's progress, for a time that follows the bytes that may be in the buffers.
-    async fn probe(&self, key: &str, put: &Exchange, progress: &Arc<Progress>) -> std::convert::Infallible {
+    async fn probe(&self, key: &str, put: &Exchange, progress: &Arc<RequestProgress>) -> std::convert::Infallible {
         let (mut sent_bytes, mut probes) = (0, 0);
         loop {
             tokio::time::sleep(progress.limit() / 3).await;

@@ -149,8 +149,8 @@ impl Security {
     /// One step of a login. It may take milliseconds, so it must not run on an executor.
     pub fn step(&self, listener: usize, exchange: &mut Exchange, token: &[u8], image: &Image, now_ms: i64) -> Step {
         let ListenerGuard { users, tokens, tickets, .. } = &self.listeners[listener];
-        let (users, keys) =
-            (AllUsers(users.as_ref().map(|file| file.get()), Some(image)), tokens.as_ref().map(|it| it.1.keys()));
+        let users = AllUsers(users.as_ref().map(|file| file.get()), Some(image));
+        let keys = tokens.as_ref().map(|it| it.1.keys());
         let rules = tokens.as_ref().map(|it| &it.0).zip(keys.as_deref());
         let tickets = tickets.as_ref().map(|acceptor| acceptor as &dyn Tickets);
         let step =

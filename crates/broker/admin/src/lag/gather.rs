@@ -10,7 +10,7 @@ use metadata::controller::group_configs::stall_timeout_ms;
 use metadata::image::{Image, Topic};
 use model::PartitionId;
 
-use super::stall::Timeout;
+use super::stall::StallTimeout;
 use super::watch::{Group, Groups, Row, Watch};
 
 /// How much of a group's assignments is decoded. This thread also serves the metrics and the health routes.
@@ -26,7 +26,7 @@ pub(super) fn groups(image: &Image, statuses: &GroupStatuses, watch: &Watch, mut
             Group { state: status.state, members: status.members.len(), is_skipped: true, ..Group::default() };
         group.is_share = status.group_type == GroupType::Share;
         group.empty_since_ms = status.empty_since_ms;
-        group.timeout = Timeout(stall_timeout_ms(image.group_configs(&status.group_id)).into());
+        group.timeout = StallTimeout(stall_timeout_ms(image.group_configs(&status.group_id)).into());
         if status.offsets.len() + status.progress.len() + HISTORY_ROWS < rows_left {
             let rows = rows(image, status, watch.groups.get(&status.group_id));
             if let Some(left) = rows_left.checked_sub(rows.len() + HISTORY_ROWS) {

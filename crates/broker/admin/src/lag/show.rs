@@ -36,7 +36,8 @@ pub(crate) fn figures(watch: &Watch) -> Vec<GroupFigures> {
     groups.collect()
 }
 
-/// One for each of the groups with the longest stalls, one for the other stalled groups, and one for those not watched.
+/// Returns the health findings about consumer groups: one for each of the groups that have been stalled longest, one
+/// for all other stalled groups, and one for the groups whose lag cannot be measured.
 pub(crate) fn troubles(me: i32, watch: &Watch) -> Vec<Trouble> {
     let mut worst = Vec::from_iter(watch.groups.iter().filter_map(|(id, group)| {
         let stalled = group.rows.iter().filter_map(|row| Some((Reverse(row.stalled_seconds()?), row)));
@@ -56,7 +57,9 @@ pub(crate) fn troubles(me: i32, watch: &Watch) -> Vec<Trouble> {
         let who = if group.is_share { "it finishes no records, and" } else { &who };
         let commits = group.commit_age_seconds().is_some();
         let who = if commits { who } else { "it neither commits nor fetches, and" };
-        let (id, time, lag) = (label(id), duration(seconds), count(row.lag().records.unwrap_or(0), "record"));
+        let id = label(id);
+        let time = duration(seconds);
+        let lag = count(row.lag().records.unwrap_or(0), "record");
         let mut what = format!("Group “{id}” has been stalled in {topic}-{index} for {time}: {who} is {lag} behind");
         if let others @ 1.. = group.total().stalled - 1 {
             what += &format!(", and the group is stalled in {}", count(others, "other partition"));

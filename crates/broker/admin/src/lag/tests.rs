@@ -7,7 +7,7 @@ use model::share::{Progress, Unfinished};
 use model::{PartitionId, TopicId};
 
 use super::show;
-use super::stall::Timeout;
+use super::stall::StallTimeout;
 use super::watch::{Group, Row, Watch};
 
 const START_MS: i64 = 1_800_000_000_000;
@@ -19,13 +19,13 @@ struct Rig {
     topic: u8,
     has_member: bool,
     commits: bool,
-    /// Whether a consumer commits in each round. By default a member does.
+    /// Whether a consumer commits in each round. `None` means that it does while the group has a member.
     is_committing: Option<bool>,
     commit_ms: i64,
-    /// The committed offset of the last round, and when it moved there.
+    /// The committed offset in the last round, and the time at which it changed to that value.
     moved: (Option<i64>, i64),
     member_seen_ms: Option<i64>,
-    timeout: Timeout,
+    timeout: StallTimeout,
     committed: Option<i64>,
     progress: Option<Progress>,
     ends: Option<Ends>,
@@ -51,7 +51,7 @@ fn rig(committed: Option<i64>, ends: Option<Ends>) -> Rig {
         commit_ms: now_ms,
         moved: (None, now_ms),
         member_seen_ms: None,
-        timeout: Timeout(150_000),
+        timeout: StallTimeout(150_000),
         committed,
         progress: None,
         ends,
@@ -66,14 +66,16 @@ impl Rig {
         let topic_id = TopicId::from(groups::record::TopicId([self.topic; 16]));
         for _ in 0..seconds / 2 {
             self.now_ms += 2000;
-            let (mut group, mut known) = (Group::default(), BTreeMap::new());
+            let mut group = Group::default();
+            let mut known = BTreeMap::new();
             self.note_times();
             group.timeout = self.timeout;
             group.empty_since_ms = self.member_seen_ms.filter(|_| !self.has_member);
             let busy = (self.commits.then_some(self.now_ms), ends(0, self.now_ms));
             for (partition, (committed, ends)) in (0..).zip([busy, (self.committed, self.ends)]) {
                 let mut row = Row::new(PartitionId { topic_id, partition }, "t".into());
-                (row.facts.committed, row.commit_ms) = (committed, committed.map(|_| self.commit_ms));
+                row.facts.committed = committed;
+                row.commit_ms = committed.map(|_| self.commit_ms);
                 row.moved_ms = committed.map(|_| self.moved.1);
                 row.member = self.has_member.then(|| "m".into());
                 row.members = usize::from(self.has_member);
@@ -107,7 +109,7 @@ impl Rig {
         }
     }
 
-    /// The coordinator is down for so long, and then knows only what is stored.
+    /// Restarts the coordinator, which is down for `seconds` and then knows only what is stored.
     fn restart(&mut self, seconds: i64) {
         self.watch = Watch::default();
         self.now_ms += seconds * 1000;
@@ -245,7 +247,8 @@ fn markers_are_no_lag_and_an_open_transaction_is_no_stall() {
     assert_eq!(rig.run(600).records, Some(0));
     rig.ends = Some(Ends { start: 0, stable: Some(6), end: 20, sent_bytes: None });
     assert_eq!(rig.run(600).note, Some(Note::OpenTransaction));
-    (rig.ends, rig.records_end) = (Some(Ends { start: 0, stable: Some(21), end: 21, sent_bytes: None }), 20);
+    rig.ends = Some(Ends { start: 0, stable: Some(21), end: 21, sent_bytes: None });
+    rig.records_end = 20;
     assert!(!rig.stalls_within(100) && rig.stalls_within(60));
 }
 
@@ -377,7 +380,7 @@ fn a_new_coordinator_does_not_count_the_time_before_a_record_arrived() {
 #[test]
 fn a_group_has_its_own_timeout() {
     for seconds in [10, 900] {
-        let mut rig = Rig { timeout: Timeout(seconds * 1000), ..rig(Some(5), ends(0, 5)) };
+        let mut rig = Rig { timeout: StallTimeout(seconds * 1000), ..rig(Some(5), ends(0, 5)) };
         rig.run(2);
         rig.ends = ends(0, 9);
         assert!(!rig.stalls_within(seconds) && rig.stalls_within(2));

@@ -1,7 +1,7 @@
 //! Follows groups from round to round: when their records have arrived, which partitions are stalled, and the trend. Pure.
 //!
-//! *Invariants*: a partition is stalled only if its leader has found a record. A new coordinator begins from the times
-//! that are stored with the group. What is remembered belongs to a topic's id, never to its name.
+//! *Invariants*: a partition is stalled only if its leader has found a waiting record. A new coordinator begins from
+//! the times that are stored with the group. What is remembered belongs to a topic's id, never to its name.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use model::PartitionId;
 use model::share::Progress;
 
 use super::arrivals::Arrivals;
-use super::stall::{Chances, Signs, Timeout};
+use super::stall::{ConsumerActivity, StallClock, StallTimeout};
 use crate::history::INTERVAL;
 
 /// A group that works commits sooner than this, and so causes no searches.
@@ -48,7 +48,7 @@ pub(crate) struct Group {
     pub(crate) is_share: bool,
     pub(crate) members: usize,
     pub(super) empty_since_ms: Option<i64>,
-    pub(super) timeout: Timeout,
+    pub(super) timeout: StallTimeout,
     /// The partitions that are assigned, have a commit, or are stalled, in the order of [`Row::name`].
     pub(crate) rows: Vec<Row>,
     /// Those that a member has left before their first commit. They count for no lag, but may yet prove stalled.
@@ -70,7 +70,7 @@ pub(crate) struct Row {
     pub(super) moved_ms: Option<i64>,
     progress: Option<Arc<Progress>>,
     pub(crate) facts: Facts,
-    signs: Signs,
+    activity: ConsumerActivity,
     standstill: Standstill,
 }
 
@@ -79,10 +79,11 @@ pub(crate) struct Row {
 struct Standstill {
     since_ms: i64,
     first_end: Option<i64>,
-    /// `None` until a consumer has something to do.
-    chances: Option<Chances>,
-    /// Whether the chances were assumed, and still await the date of the record that waits.
-    is_assumed: bool,
+    /// The time for which a consumer has been present without progress. `None` until a consumer has something to do.
+    stall_clock: Option<StallClock>,
+    /// Whether `stall_clock` is only an estimate, which must be corrected once the arrival of the waiting record is
+    /// known.
+    is_estimated: bool,
     /// Outlasts a move, so that rows take turns.
     searched_ms: i64,
 }
@@ -101,7 +102,7 @@ impl Watch {
             before.rows.append(&mut before.left);
             before.rows.sort_by(|one, other| one.name().cmp(&other.name()));
             let commits = group.is_share || group.commit_age_seconds().is_some();
-            group.note_signs(now_ms);
+            group.note_activity(now_ms);
             for row in &mut group.rows {
                 let arrivals =
                     self.arrivals.entry(row.id).or_insert_with(|| earlier.remove(&row.id).unwrap_or_default());
@@ -110,14 +111,14 @@ impl Watch {
                 let row_before = place.map(|index| &before.rows[index]).filter(|it| it.id == row.id);
                 match row_before {
                     Some(before) => row.inherit(before),
-                    None => row.assume_past(),
+                    None => row.estimate_earlier_stall(),
                 }
                 row.measure_progress();
                 row.date(arrivals);
                 if !commits {
                     row.note_fetches(row_before);
                 }
-                row.note_chance(row_before);
+                row.advance_stall_clock(row_before);
             }
             group.history = before.history;
         }
@@ -130,7 +131,7 @@ impl Watch {
         let mut wanted = Vec::from_iter(rows.filter_map(|row| Some((row.wanted_search()?, row))));
         wanted.sort_by_key(|(_, row)| row.standstill.searched_ms);
         let chosen = wanted.into_iter().take(SEARCHES_MAX).map(|(offset, row)| {
-            row.standstill.searched_ms = row.signs.now_ms;
+            row.standstill.searched_ms = row.activity.now_ms;
             (row.id, offset)
         });
         chosen.collect()
@@ -145,7 +146,7 @@ impl Watch {
                 if let Some(next) = row.facts.search_offset().and_then(|offset| found.get(&(row.id, offset))) {
                     row.facts.on_searched(*next);
                     row.date(&self.arrivals[&row.id]);
-                    row.correct_past();
+                    row.correct_estimated_stall();
                 }
             }
             let is_left = |row: &mut Row| {
@@ -170,12 +171,13 @@ impl Group {
         self.rows.iter().filter_map(Row::commit_age_seconds).min()
     }
 
-    fn note_signs(&mut self, now_ms: i64) {
+    fn note_activity(&mut self, now_ms: i64) {
         let Group { timeout, empty_since_ms, .. } = *self;
         for rows in self.rows.chunk_by_mut(|one, next| one.id.topic_id == next.id.topic_id) {
             let commit_ms = rows.iter().filter_map(|row| row.commit_ms).max();
             for row in rows {
-                row.signs = Signs { now_ms, timeout, has_member: row.member.is_some(), commit_ms, empty_since_ms };
+                row.activity =
+                    ConsumerActivity { now_ms, timeout, has_member: row.member.is_some(), commit_ms, empty_since_ms };
             }
         }
     }
@@ -225,7 +227,7 @@ impl Row {
             moved_ms: None,
             progress: None,
             facts: Facts::default(),
-            signs: Signs::default(),
+            activity: ConsumerActivity::default(),
             standstill: Standstill::default(),
         }
     }
@@ -256,22 +258,22 @@ impl Row {
     }
 
     pub(crate) fn lag(&self) -> Lag {
-        let lag = self.facts.lag(self.signs.now_ms);
+        let lag = self.facts.lag(self.activity.now_ms);
         Lag { note: self.stalled_seconds().map(|_| Note::Stalled).or(lag.note), ..lag }
     }
 
     pub(crate) fn stalled_seconds(&self) -> Option<u64> {
-        let since_ms = self.standstill.chances?.stalled_since_ms(self.signs)?;
+        let since_ms = self.standstill.stall_clock?.stalled_since_ms(self.activity)?;
         self.facts.has_record().then(|| self.seconds_since(since_ms))
     }
 
     /// Whether this is the first round in which the partition is assigned without a commit.
     pub(super) fn is_just_assigned(&self) -> bool {
-        self.facts.committed.is_none() && self.standstill.since_ms == self.signs.now_ms
+        self.facts.committed.is_none() && self.standstill.since_ms == self.activity.now_ms
     }
 
     pub(super) fn awaits_first_commit(&self) -> bool {
-        self.facts.committed.is_none() && self.standstill.chances.is_some()
+        self.facts.committed.is_none() && self.standstill.stall_clock.is_some()
     }
 
     pub(crate) fn commit_age_seconds(&self) -> Option<u64> {
@@ -279,25 +281,25 @@ impl Row {
     }
 
     fn seconds_since(&self, ms: i64) -> u64 {
-        u64::try_from(self.signs.now_ms.saturating_sub(ms) / 1000).unwrap_or(0)
+        u64::try_from(self.activity.now_ms.saturating_sub(ms) / 1000).unwrap_or(0)
     }
 
-    fn assume_past(&mut self) {
-        let chances = self.moved_ms.and_then(|moved_ms| Chances::assumed(moved_ms, self.signs));
+    fn estimate_earlier_stall(&mut self) {
+        let stall_clock = self.moved_ms.and_then(|moved_ms| StallClock::assumed(moved_ms, self.activity));
         self.standstill =
-            Standstill { since_ms: self.signs.now_ms, chances, is_assumed: true, ..Standstill::default() };
+            Standstill { since_ms: self.activity.now_ms, stall_clock, is_estimated: true, ..Standstill::default() };
     }
 
-    fn correct_past(&mut self) {
-        if self.facts.has_record() && std::mem::take(&mut self.standstill.is_assumed) {
-            let waited = self.facts.lag(self.signs.now_ms).seconds.unwrap_or_default();
-            let arrival_ms = self.signs.now_ms - waited.value * 1000;
-            self.standstill.chances = self.standstill.chances.and_then(|it| it.not_before(arrival_ms));
+    fn correct_estimated_stall(&mut self) {
+        if self.facts.has_record() && std::mem::take(&mut self.standstill.is_estimated) {
+            let waited = self.facts.lag(self.activity.now_ms).seconds.unwrap_or_default();
+            let arrival_ms = self.activity.now_ms - waited.value * 1000;
+            self.standstill.stall_clock = self.standstill.stall_clock.and_then(|it| it.not_before(arrival_ms));
         }
     }
 
     fn inherit(&mut self, before: &Row) {
-        self.standstill.since_ms = self.signs.now_ms;
+        self.standstill.since_ms = self.activity.now_ms;
         self.standstill.searched_ms = before.standstill.searched_ms;
         // Committing the same offset again is no progress.
         if before.finished() == self.finished() {
@@ -311,34 +313,38 @@ impl Row {
         self.facts.arrival = self.facts.first_unread().and_then(|offset| arrivals.of(offset));
     }
 
-    /// A group that never commits keeps its offsets elsewhere, or needs none, so fetching is its progress. A fetch
-    /// names no group: the group stands still for certain only while no consumer at all gets records.
+    /// Resets the stall of a group that never commits, if any consumer has fetched from the partition. Such a group
+    /// keeps its offsets elsewhere, or needs none, so fetching is its progress. A fetch names no group, so the group is
+    /// known to stand still only while no consumer at all gets records.
     fn note_fetches(&mut self, before: Option<&Row>) {
         let sent_bytes = |row: &Row| row.facts.ends?.sent_bytes;
         if sent_bytes(self).is_none() || sent_bytes(self) != before.and_then(sent_bytes) {
-            self.standstill = Standstill { first_end: None, chances: None, ..self.standstill };
+            self.standstill = Standstill { first_end: None, stall_clock: None, ..self.standstill };
         }
     }
 
-    fn note_chance(&mut self, before: Option<&Row>) {
+    fn advance_stall_clock(&mut self, before: Option<&Row>) {
         let may_wait = self.facts.ends.is_none_or(|ends| self.has_waiting_records(ends));
-        let Row { facts, standstill, signs, .. } = self;
-        let has_committed = facts.committed.is_some() && before.is_some_and(|it| it.signs.commit_ms < signs.commit_ms);
-        let Some(ends) = facts.ends.filter(|_| signs.has_member || has_committed) else {
-            standstill.chances = standstill.chances.filter(|_| may_wait).and_then(|it| it.interrupted(*signs));
+        let Row { facts, standstill, activity, .. } = self;
+        let has_committed =
+            facts.committed.is_some() && before.is_some_and(|it| it.activity.commit_ms < activity.commit_ms);
+        let Some(ends) = facts.ends.filter(|_| activity.has_member || has_committed) else {
+            standstill.stall_clock =
+                standstill.stall_clock.filter(|_| may_wait).and_then(|it| it.without_consumer(*activity));
             return;
         };
         // Without a commit, the member may have begun at the end, and owes nothing for older records.
         let first_end = *standstill.first_end.get_or_insert(ends.end);
         let is_owed = facts.committed.is_some() || first_end < ends.stable_end();
-        let chances = standstill.chances.unwrap_or(Chances::new(signs.now_ms));
-        standstill.chances = (is_owed && may_wait).then(|| chances.present(*signs));
+        let stall_clock = standstill.stall_clock.unwrap_or(StallClock::new(activity.now_ms));
+        standstill.stall_clock = (is_owed && may_wait).then(|| stall_clock.with_consumer(*activity));
     }
 
     fn wanted_search(&self) -> Option<i64> {
-        let (offset, arrival) = (self.facts.search_offset()?, self.facts.arrival?);
+        let offset = self.facts.search_offset()?;
+        let arrival = self.facts.arrival?;
         let patience_ms = if self.facts.ends?.stable.is_some() { SEARCH_MARKERS_AFTER_MS } else { SEARCH_AFTER_MS };
-        let waited_ms = self.signs.now_ms - self.standstill.since_ms.max(arrival.by_ms);
-        (!arrival.is_precise() || waited_ms >= patience_ms.min(self.signs.timeout.0 / 2)).then_some(offset)
+        let waited_ms = self.activity.now_ms - self.standstill.since_ms.max(arrival.by_ms);
+        (!arrival.is_precise() || waited_ms >= patience_ms.min(self.activity.timeout.0 / 2)).then_some(offset)
     }
 }

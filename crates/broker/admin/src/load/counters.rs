@@ -10,7 +10,7 @@ use runtime::{CpuLimit, Rt};
 
 use crate::{Shared, lock};
 
-/// The unit of /proc/stat, USER_HZ, is the same on all supported architectures.
+/// The unit of the times in /proc/stat (USER_HZ), which is the same on all supported architectures.
 const TICK_NS: u64 = 10_000_000;
 
 pub(super) fn read(shared: &Shared, process_id: &str) -> Counters {
@@ -88,7 +88,8 @@ fn ns(time: Duration) -> u64 {
     time.as_nanos() as u64
 }
 
-/// See proc_stat(5). `None` if a processor is missing there, as in containers that number them anew.
+/// Sums the times of the `allowed` processors from the text of /proc/stat (see proc_stat(5)). Returns `None` if one of
+/// them is missing there, as in containers that renumber processors.
 fn processors(stat: &str, allowed: Vec<usize>) -> Option<Processors> {
     let lines = BTreeMap::from_iter(stat.lines().filter_map(|line| line.split_once(' ')));
     let mut sum = Processors { allowed, ..Processors::default() };

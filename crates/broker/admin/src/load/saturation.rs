@@ -8,15 +8,18 @@ use extensions::trouble::{Kind, Trouble};
 use crate::page::units::{count, percent};
 use crate::report::rates::ShardTraffic;
 
-/// A shard is saturated from this share of a processor on.
+/// A shard counts as saturated if it works for at least this fraction of the time.
 pub(crate) const BUSY_SHARE: f64 = 0.9;
 /// A shard is mostly idle if it works or waits for a processor for less than this share of the time.
 const IDLE_SHARE: f64 = 0.3;
-/// A partition with this share of a shard's bytes would nearly saturate any other shard too.
+/// A single partition is blamed for a shard's saturation if it has at least this fraction of the shard's bytes. It
+/// would nearly saturate any other shard too.
 const DOMINANT_SHARE: f64 = 0.7;
-/// Fewer bytes between two samples saturate no shard, even in the smallest batches.
+/// A shard's saturation is blamed on its partitions only if they had more bytes than this between two samples. Fewer
+/// cannot saturate a shard, even in the smallest batches.
 const SATURATING_BYTES_MIN: u64 = 100_000;
 
+// The remedies for the three likely causes of a saturated shard.
 const ONE_PARTITION: &str = "A partition uses only one shard. Give the topic more partitions, use keys with less skew, \
     or let its producers batch more.";
 const SEVERAL_PARTITIONS: &str = "Several busy partitions share this shard. Give their topics more partitions, or let \
@@ -25,8 +28,9 @@ const OTHER_WORK: &str = "The shard's partitions have too little traffic to expl
     follower replicas are the likely cause. Find the client with `chronik top --sort requests`, and let it batch more \
     or use more connections.";
 
-/// Both lists have all shards of one broker.
-pub(super) fn beside_idle(shards: &[ShardRates], traffic: &[ShardTraffic]) -> Option<Trouble> {
+/// Returns a finding with the likely cause if a shard is saturated while others are mostly idle. Both arguments list
+/// all shards of one broker.
+pub(super) fn find_saturated_beside_idle(shards: &[ShardRates], traffic: &[ShardTraffic]) -> Option<Trouble> {
     let saturated = shards.iter().filter(|it| it.working >= BUSY_SHARE);
     let ShardRates { broker, shard, .. } = saturated.clone().max_by(|a, b| a.working.total_cmp(&b.working))?;
     let idle = shards.iter().filter(|it| it.working + it.waiting.unwrap_or(0.0) < IDLE_SHARE);
@@ -57,7 +61,7 @@ mod tests {
 
     use super::*;
 
-    /// Each shard has its load, and the traffic of its partitions in units of 64 KiB.
+    /// Runs the check on `shards`, each given as its load and the traffic of its partitions in units of 64 KiB.
     fn found<const N: usize>(shards: [(f64, &[u64]); N]) -> Option<Trouble> {
         let rates: [_; N] =
             std::array::from_fn(|shard| ShardRates { shard, working: shards[shard].0, ..ShardRates::default() });
@@ -68,7 +72,7 @@ mod tests {
             }
             traffic
         });
-        beside_idle(&rates, &traffic)
+        find_saturated_beside_idle(&rates, &traffic)
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! What this broker's clients, topics and shards have done in the last ten seconds.
 //!
-//! *Invariants*: all rates cover the same rounds. Old rounds give no figures, because they would pass for present ones.
+//! *Invariants*: all rates cover the same rounds of collection. If the latest round is too old, the window gives no
+//! figures, because they would be mistaken for current ones.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,41 +15,44 @@ use metrics::{Lists, Metrics};
 use model::BrokerId;
 
 use super::{counters, saturation};
-use crate::report::rates::{Amounts, Rates};
+use crate::report::rates::{Rates, TrafficCounts};
 
+/// How many rounds of collection the window keeps.
 const ROUNDS: usize = 5;
 const AGE_MAX: Duration = Duration::from_secs(10);
 const THROTTLED_IDS_MAX: usize = 512;
 
-pub(crate) struct Window {
+/// The load of this broker's clients, topics and shards in the last few rounds of collection.
+pub(crate) struct LoadWindow {
     me: BrokerId,
     metrics: Arc<Metrics>,
-    /// The oldest first.
+    /// The latest rounds of collection, the oldest first.
     rounds: VecDeque<Round>,
-    /// At the end of the last round.
-    latest: Reading,
+    /// The shards' counters at the end of the last round.
+    latest: ShardCounters,
     topics: Rates,
-    /// For each client id, when it was last paused, and for how many nanoseconds in all.
+    /// For each client id: when a quota last paused it, and the total of its pauses in nanoseconds.
     throttled: BTreeMap<String, (Instant, u64)>,
 }
 
+/// The usage of clients and topics between two collections, and the shards' counters at the first of them.
 struct Round {
-    begun: Reading,
+    begun: ShardCounters,
     clients: BrokerTally,
-    topics: Vec<(Arc<str>, Amounts)>,
+    topics: Vec<(Arc<str>, TrafficCounts)>,
 }
 
-struct Reading {
+struct ShardCounters {
     at: Instant,
-    /// With the buckets of `produce`.
+    /// The counters of each shard. Only the `produce` stage has histogram buckets.
     shards: Vec<Shard>,
 }
 
-impl Window {
-    pub(crate) fn new(metrics: Arc<Metrics>, me: BrokerId, now: Instant) -> Window {
+impl LoadWindow {
+    pub(crate) fn new(metrics: Arc<Metrics>, me: BrokerId, now: Instant) -> LoadWindow {
         let unstarted = Shard { waiting_ns: Some(0), ..Shard::default() };
-        let latest = Reading { at: now, shards: vec![unstarted; metrics.shards.len()] };
-        Window { me, metrics, rounds: VecDeque::new(), latest, topics: Rates::new(now), throttled: BTreeMap::new() }
+        let latest = ShardCounters { at: now, shards: vec![unstarted; metrics.shards.len()] };
+        LoadWindow { me, metrics, rounds: VecDeque::new(), latest, topics: Rates::new(now), throttled: BTreeMap::new() }
     }
 
     pub(super) fn on_round(&mut self, tallies: Vec<ShardTally>, lists: &Lists, now: Instant) {
@@ -57,7 +61,7 @@ impl Window {
             shard.stages.produce = counters::with_buckets(&metrics.produce);
             shard
         });
-        let begun = std::mem::replace(&mut self.latest, Reading { at: now, shards: shards.collect() });
+        let begun = std::mem::replace(&mut self.latest, ShardCounters { at: now, shards: shards.collect() });
         self.topics.sample(lists, now);
         let mut clients = BrokerTally::default();
         tallies.into_iter().for_each(|tally| clients.add_all(tally));
@@ -85,7 +89,7 @@ impl Window {
         self.throttled.iter().map(|(id, (_, ns))| (id.clone(), *ns)).collect()
     }
 
-    fn begun(&self, now: Instant) -> Option<&Reading> {
+    fn begun(&self, now: Instant) -> Option<&ShardCounters> {
         self.rounds.front().map(|round| &round.begun).filter(|_| now - self.latest.at < AGE_MAX)
     }
 
@@ -117,10 +121,11 @@ impl Window {
         topics.into_iter().map(|(name, rates)| TopicRates { topic: name.to_owned(), ..rates }).collect()
     }
 
-    /// The trouble of a shard that is saturated beside idle ones.
+    /// Returns a health finding if one shard is saturated while others are idle.
     pub(crate) fn saturation(&self, now: Instant) -> Option<Trouble> {
-        // The first rounds cover the broker's start, and too little time.
-        saturation::beside_idle(&self.shards(now), self.topics.shards()).filter(|_| self.rounds.len() == ROUNDS)
+        // Report nothing until the window is full: the first rounds cover the broker's start, and too little time.
+        saturation::find_saturated_beside_idle(&self.shards(now), self.topics.shards())
+            .filter(|_| self.rounds.len() == ROUNDS)
     }
 
     fn shards(&self, now: Instant) -> Vec<ShardRates> {
@@ -147,7 +152,7 @@ impl Window {
         })
     }
 
-    /// Of all shards.
+    /// The latencies of the produce requests within the window, over all shards.
     pub(crate) fn produce_times(&self, now: Instant) -> Option<Times> {
         let mut sum = Times::default();
         for (first, last) in self.begun(now)?.shards.iter().zip(&self.latest.shards) {

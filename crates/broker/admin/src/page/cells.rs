@@ -47,12 +47,12 @@ pub(super) fn figure(text: Option<String>) -> Markup {
     html! { td .number { (text.as_deref().unwrap_or(DASH)) } }
 }
 
-/// A histogram knows only the upper bound of a percentile.
+/// The table cell for a 99th percentile. It shows "≤", because a histogram gives only an upper bound.
 pub(super) fn p99(ms: Option<f64>) -> Markup {
     figure(ms.map(|ms| format!("≤ {}", units::millis(ms))))
 }
 
-/// The share of the time in which a shard has waited for a processor.
+/// The table cell for the fraction of the time in which a shard has waited for a processor.
 pub(super) fn cpu_wait(share: Option<f64>) -> Markup {
     match share {
         Some(share @ 0.1..) => html! { td .number { (badge("warning", &units::percent(share))) } },

@@ -59,7 +59,7 @@ pub(super) struct PageQuery {
     pub(super) broker: Option<BrokerId>,
     /// The charts show an hour instead of five minutes.
     pub(super) shows_hour: bool,
-    /// Of the busiest clients and topics.
+    /// The figure by which the busiest clients and topics are sorted.
     pub(super) order: Order,
     /// Of the main table, from 0.
     pub(super) page: usize,

@@ -123,7 +123,8 @@ impl<'a> Rows<'a> {
             }),
             broker: query.broker.map(|id| broker::Asked { id: id.0, page: query.page }),
             transactions: query.tab == Tab::Transactions,
-            // A client may be among the busiest of the cluster without being so on each broker.
+            // Ask each broker for extra rows: a client may be among the busiest of the cluster without being so on each
+            // broker.
             busiest: (query.tab == Tab::Top).then_some(Selection { order: query.order, rows: 2 * PAGE_ROWS }),
             track: None,
         }

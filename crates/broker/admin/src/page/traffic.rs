@@ -59,7 +59,8 @@ pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
     html! { section #charts .columns { (throughput) (latency) } }
 }
 
-/// `None` if a broker that contributes to the chart does not report its times.
+/// The 99th percentile of the produce latency over all brokers in the chart. `None` if one of them does not report its
+/// latencies.
 fn joint_p99_ms(view: &View<'_>) -> Option<f64> {
     let mut sum = Times::default();
     for (_, report) in view.answers().filter(|(broker, _)| brokers::is_shown(view, *broker)) {

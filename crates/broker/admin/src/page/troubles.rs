@@ -50,7 +50,9 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found
 }
 
-/// A minimum of 2 is the default, and the least that keeps a second copy. A single replica has no spare with any value.
+/// Returns a notice if `min.insync.replicas` makes writes to some topic need all of its replicas. A minimum of 2 is not
+/// reported: it is the default, and the least that keeps a second copy. Nor is a topic with a single replica, which has
+/// none to spare with any value.
 fn of_min_isr(image: &Image, config: &BrokerConfig) -> Option<Trouble> {
     let needs_all = |topic: &Topic| {
         let minimum = effective(&topic.configs, config).min_insync_replicas;

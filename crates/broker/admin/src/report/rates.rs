@@ -1,7 +1,9 @@
 //! The bytes per second that clients produce to each topic on this broker, and consume from it.
 //!
-//! *Why* they are sampled while no page is open: the first page then has them. Replicas without traffic take no memory.
-//! *Invariants*: each replica is compared with itself. A sum over a topic would shrink when a replica leaves the broker.
+//! *Why* the rates are sampled even while no status page is open: the first page that is opened then has them. Replicas
+//! without traffic take no memory.
+//! *Invariants*: differences are taken for each replica, and summed afterwards. A topic's total would shrink when a
+//! replica leaves the broker.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,16 +11,17 @@ use std::time::{Duration, Instant};
 use foldhash::HashMap;
 use metrics::{Lists, PartitionMetrics};
 
+/// The bytes and records that clients have produced and consumed.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(crate) struct Amounts {
+pub(crate) struct TrafficCounts {
     pub(crate) produced_bytes: u64,
     pub(crate) produced_records: u64,
     pub(crate) consumed_bytes: u64,
 }
 
-impl Amounts {
-    fn of(replica: &PartitionMetrics) -> Amounts {
-        Amounts {
+impl TrafficCounts {
+    fn of(replica: &PartitionMetrics) -> TrafficCounts {
+        TrafficCounts {
             produced_bytes: replica.counters.bytes_in.get(),
             produced_records: replica.counters.records_in.get(),
             consumed_bytes: replica.counters.bytes_out.get(),
@@ -50,10 +53,11 @@ impl ShardTraffic {
 
 pub(crate) struct Rates {
     taken: Instant,
-    /// The amounts at the last sample, by the address of the counters: a replica that returns has new ones.
-    replicas: HashMap<usize, (Arc<PartitionMetrics>, Amounts)>,
-    /// The amounts between the last two samples.
-    topics: HashMap<Arc<str>, Amounts>,
+    /// Each replica's traffic at the last sample. The key is the address of its metrics, because a replica that leaves
+    /// the broker and returns has new counters.
+    replicas: HashMap<usize, (Arc<PartitionMetrics>, TrafficCounts)>,
+    /// Each topic's traffic between the last two samples.
+    topics: HashMap<Arc<str>, TrafficCounts>,
     shards: Vec<ShardTraffic>,
     interval: Duration,
 }
@@ -76,9 +80,9 @@ impl Rates {
         self.shards.clear();
         for replicas in lists.partitions_by_shard() {
             let mut traffic = ShardTraffic::default();
-            for replica in replicas.iter().filter(|replica| Amounts::of(replica) != Amounts::default()) {
+            for replica in replicas.iter().filter(|replica| TrafficCounts::of(replica) != TrafficCounts::default()) {
                 let address = Arc::as_ptr(replica).addr();
-                let earlier = known.remove(&address).map_or_else(Amounts::default, |(_, amounts)| amounts);
+                let earlier = known.remove(&address).map_or_else(TrafficCounts::default, |(_, amounts)| amounts);
                 let latest = self.count(replica, earlier);
                 traffic.add(replica, latest.bytes() - earlier.bytes());
                 self.replicas.insert(address, (replica.clone(), latest));
@@ -91,8 +95,8 @@ impl Rates {
     }
 
     /// Adds the replica's traffic since `earlier` to its topic, and returns the replica's present amounts.
-    fn count(&mut self, replica: &PartitionMetrics, earlier: Amounts) -> Amounts {
-        let latest = Amounts::of(replica);
+    fn count(&mut self, replica: &PartitionMetrics, earlier: TrafficCounts) -> TrafficCounts {
+        let latest = TrafficCounts::of(replica);
         if latest != earlier {
             let sum = self.topics.entry(replica.topic.clone()).or_default();
             sum.produced_bytes += latest.produced_bytes - earlier.produced_bytes;
@@ -102,19 +106,19 @@ impl Rates {
         latest
     }
 
-    /// Produced and consumed.
+    /// The bytes per second that clients have produced to `topic`, and those that they have consumed from it.
     pub(super) fn of(&self, topic: &str) -> [f64; 2] {
-        let Amounts { produced_bytes, consumed_bytes, .. } = self.topics.get(topic).copied().unwrap_or_default();
+        let TrafficCounts { produced_bytes, consumed_bytes, .. } = self.topics.get(topic).copied().unwrap_or_default();
         [produced_bytes, consumed_bytes].map(|bytes| bytes as f64 / self.interval.as_secs_f64())
     }
 
-    /// Between the last two samples, by the shard's number.
+    /// Each shard's traffic between the last two samples, indexed by the shard's number.
     pub(crate) fn shards(&self) -> &[ShardTraffic] {
         &self.shards
     }
 
     /// The topics that had traffic between the last two samples.
-    pub(crate) fn active(&self) -> impl Iterator<Item = (Arc<str>, Amounts)> {
+    pub(crate) fn active(&self) -> impl Iterator<Item = (Arc<str>, TrafficCounts)> {
         self.topics.iter().map(|(topic, amounts)| (topic.clone(), *amounts))
     }
 }

@@ -9,7 +9,7 @@ use runtime::Rt;
 use super::{Report, copies, tiers};
 use crate::history::Sample;
 use crate::load::saturation::BUSY_SHARE;
-use crate::load::window::Window;
+use crate::load::window::LoadWindow;
 use crate::page::units::{self, count};
 
 /// A disk or a memory budget is nearly full from this share on.
@@ -28,7 +28,7 @@ const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
 pub(super) fn find(
     BrokerId(me): BrokerId,
     report: &Report,
-    window: &Window,
+    window: &LoadWindow,
     metrics: &Metrics,
     lists: &Lists,
 ) -> Vec<Trouble> {
@@ -111,7 +111,7 @@ pub(super) fn find(
     for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
         found.push(Kind::MemoryBudget.found(format!("Broker {me} has little memory left for {name}")));
     }
-    // Locks get three quarters of this budget.
+    // The locks of share groups get three quarters of this budget.
     if is_any_full(|it| [&it.queue_memory, &it.queue_memory_max]) {
         found.push(Kind::MemoryBudget.trouble(
             format!("Broker {me} has little memory left for share groups"),
@@ -119,7 +119,8 @@ pub(super) fn find(
              `share.partition.max.record.locks`, or give the broker more memory.",
         ));
     }
-    let (now, led) = (Rt::Ring.now(), lists.partitions().filter(|it| it.leader.leads()));
+    let now = Rt::Ring.now();
+    let led = lists.partitions().filter(|it| it.leader.leads());
     if let Some(ms @ FAILOVER_LOSS_MS..) = led.map(|it| it.leader.failover_loss_ms(now)).max() {
         let what = format!("The other site is {} behind broker {me}", units::duration(ms.cast_unsigned() / 1000));
         found.push(Kind::SiteBehind.found(what));

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::pace::{Backoff, Pace, Window, jitter};
 use super::transport::{Exchange, Verdict};
 use crate::StoreError;
-use crate::progress::{Progress, Queue};
+use crate::progress::{Queue, RequestProgress};
 
 /// Maximum number of requests in progress in a lane; further ones wait. Each takes a connection.
 const REQUESTS_MAX: usize = 64;
@@ -63,7 +63,7 @@ impl Lane {
 
 pub(super) struct Request<'a> {
     lane: &'a Lane,
-    pub(super) progress: Arc<Progress>,
+    pub(super) progress: Arc<RequestProgress>,
     is_large: bool,
     failures: u32,
     refusals: u32,

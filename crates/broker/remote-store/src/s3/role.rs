@@ -21,7 +21,8 @@ pub(super) struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        // The library asks for one second where the machine may have no metadata service.
+        // Keep the connect timeout that `object_store` asks for. It is one second if the machine may have no metadata
+        // service.
         let asked = options.get_config_value(&ClientConfigKey::ConnectTimeout);
         let seconds = asked.and_then(|text| text.strip_suffix('s')?.parse().ok());
         let builder = Client::builder().connect_timeout(seconds.map_or(self.limit, Duration::from_secs));
@@ -35,7 +36,7 @@ struct Transport(Client);
 #[async_trait::async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // The library retries errors of this kind. Every request for credentials is safe to repeat.
+        // `object_store` retries errors of the kind `Request`. Every request for credentials is safe to repeat.
         let failed = |error: reqwest::Error| HttpError::new(HttpErrorKind::Request, error.without_url());
         let (head, body) = request.into_parts();
         let request = self.0.request(head.method, head.uri.to_string()).headers(head.headers);

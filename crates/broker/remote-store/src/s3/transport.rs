@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::explain::is_true;
-use crate::progress::Progress;
+use crate::progress::RequestProgress;
 
 /// A body is sent in chunks of this size, each of which shows progress.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -34,7 +34,7 @@ tokio::task_local! {
 
 /// What has happened to one HTTP request.
 pub(super) struct Exchange {
-    progress: Arc<Progress>,
+    progress: Arc<RequestProgress>,
     /// How long the store has to refuse the request before the body follows.
     hold: Option<Duration>,
     pub(super) began: Instant,
@@ -52,7 +52,7 @@ pub(super) enum Verdict {
 }
 
 impl Exchange {
-    pub(super) fn new(progress: &Arc<Progress>, hold: Option<Duration>) -> Arc<Exchange> {
+    pub(super) fn new(progress: &Arc<RequestProgress>, hold: Option<Duration>) -> Arc<Exchange> {
         let (sent_bytes, status, is_broken) = Default::default();
         Arc::new(Exchange { progress: progress.clone(), hold, began: Instant::now(), sent_bytes, status, is_broken })
     }
@@ -118,7 +118,7 @@ impl HttpConnector for Connector {
     }
 }
 
-/// Applies the settings of the `AWS_` variables.
+/// Builds an HTTP client with the proxy and TLS settings of the `AWS_` variables.
 pub(super) fn client(builder: ClientBuilder, options: &ClientOptions) -> object_store::Result<Client> {
     let value = |key| options.get_config_value(&key);
     let failed = |error: reqwest::Error| object_store::Error::Generic { store: "S3", source: error.into() };

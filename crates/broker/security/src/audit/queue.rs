@@ -14,7 +14,7 @@ const BYTES_MAX: usize = 8 << 20;
 pub(super) struct Queue {
     /// An event without its resource, and the resources that it has happened to.
     runs: Vec<(Event, Vec<Option<String>>)>,
-    shares: BTreeMap<Source, Share>,
+    shares: BTreeMap<Source, SourceUsage>,
     bytes: usize,
 }
 
@@ -26,8 +26,9 @@ struct Source {
     kind: (&'static str, &'static str),
 }
 
+/// How much of the queue the events of one [`Source`] take, and how many of them were dropped.
 #[derive(Default)]
-struct Share {
+struct SourceUsage {
     bytes: usize,
     last_run: Option<usize>,
     dropped: u64,
@@ -40,7 +41,7 @@ impl Queue {
         match self.shares.contains_key(&source) {
             true => {}
             false if self.bytes >= BYTES_MAX => source = Source::default(),
-            false => self.bytes += size_of::<(Source, Share)>() + length(&source.principal),
+            false => self.bytes += size_of::<(Source, SourceUsage)>() + length(&source.principal),
         }
         let (share, resource) = (self.shares.entry(source).or_default(), event.resource.take());
         let run = share.last_run.filter(|run| self.runs[*run].0 == event);
