@@ -75,7 +75,8 @@ impl Setup {
 /// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
 /// supervisors kill a process.
 const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
-/// The part of that time in which shards begin optional work. The rest is for their checkpoints and the files' times.
+/// The first part of [`STOP_TIME_MAX`], in which shards may still begin optional work. The rest is kept for writing
+/// their checkpoints and setting the files' times.
 const STOP_OPTIONAL_WORK_MAX: Duration = Duration::from_millis(6_500);
 
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
@@ -155,7 +156,8 @@ pub fn run(mut config: Config) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Ends the process [`STOP_TIME_MAX`] after a message. It starts early, because workers may use up the limit on threads.
+/// Starts a thread that ends the process [`STOP_TIME_MAX`] after a message on the returned channel. It is started
+/// before the executors, because their workers may use up the limit on threads.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
 fn start_watchdog() -> std::io::Result<mpsc::Sender<()>> {
     let (sender, stop) = mpsc::channel();

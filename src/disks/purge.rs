@@ -96,12 +96,13 @@ impl Directories {
 #[derive(Default)]
 pub(super) struct Hidden {
     pub(super) in_the_way: Vec<TopicId>,
-    /// The space that the others take. `None` if that is unknown.
+    /// The space that the deleted topics which may stay take. `None` if that is unknown.
     pub(super) kept_bytes: Option<u64>,
 }
 
 impl Hidden {
-    /// Keeps the smallest topics. A topic is in the way only by the space that it is known to take.
+    /// Decides which deleted topics must be purged for space. It keeps the smallest ones, and counts only the space
+    /// that a topic is known to take.
     fn of(mut sizes: Sizes, free_bytes: u64) -> Hidden {
         let mut in_the_way = Vec::new();
         let mut kept_bytes = 0;

@@ -20,12 +20,12 @@ use super::{Directories, Directory};
 pub(super) struct Sizes {
     /// The space that each topic is known to take.
     pub(super) of_topics: Vec<(u64, TopicId)>,
-    /// Some replica's directory cannot be listed, so its topic may take more.
+    /// Whether some replica's directory could not be listed, so that its topic may take more space than is known.
     pub(super) is_partial: bool,
 }
 
 impl Directories {
-    /// The sizes of those of the topics that have a replica in this directory. `None` if the directory has failed.
+    /// Measures those of `topics` that have a replica in `dir`. Returns `None` if the directory has failed.
     pub(super) async fn sizes_in(
         &self,
         mesh: &Mesh,

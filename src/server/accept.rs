@@ -5,7 +5,7 @@
 //! connection to a shard is answered when the connection ends or moves; that is how open connections are counted.
 //! A limit that was changed at run time never refuses the first few connections from the broker's own machine, so that
 //! an operator can undo it there. An override for that address, given at the start, makes this reserve larger.
-//! Before a connection is refused, the shards close connections that delay their logins, to make room for it.
+//! Before a connection is refused, the shards close connections that are slow to log in, to make room for it.
 //! *Why* not SO_REUSEPORT: the kernel would distribute connections by hash, and could put a few large producers on the
 //! same core.
 
@@ -34,9 +34,9 @@ use runtime::{LogLimit, Rt};
 
 use crate::server::metadata_core::BlockedShards;
 use crate::server::{Setup, World};
-use open::{OpenConnections, Place};
+use open::{ConnectionScope, OpenConnections};
 
-/// How long a new connection waits for the shards to make room.
+/// How long a new connection over a limit waits for the shards to close others that are slow to log in.
 const ROOM_WAIT: Duration = Duration::from_secs(1);
 
 struct Bounds {
@@ -114,7 +114,7 @@ impl Bound {
         }
     }
 
-    /// The call that makes room within this bound for a connection.
+    /// The request that asks the shards to close connections that count against this bound.
     fn room_for(&self, listener: usize, accepted: &Accepted) -> MakeRoom {
         match self {
             Bound::Configured | Bound::OpenFiles(_) | Bound::Memory => MakeRoom::InBroker,
@@ -134,7 +134,7 @@ struct Acceptor {
     open: RefCell<OpenConnections>,
     /// The time by which `max.connection.creation.rate` allows for the connections so far.
     paced_until: Cell<Monotonic>,
-    /// How many connections have left their shards.
+    /// How many connections have ended so far.
     ended: Cell<usize>,
     on_ended: Pulse,
 }
@@ -154,7 +154,9 @@ pub(crate) fn start(
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
     let open = RefCell::new(OpenConnections::new(setup.shards));
-    let (setup, mesh, paced_until) = (setup.clone(), mesh.clone(), Cell::new(Monotonic(0)));
+    let setup = setup.clone();
+    let mesh = mesh.clone();
+    let paced_until = Cell::new(Monotonic(0));
     let acceptor = Rc::new(Acceptor {
         world: world.clone(),
         setup,
@@ -204,7 +206,8 @@ impl Acceptor {
                 self.keep_pace().await;
             }
             let client = accepted.peer_address();
-            // Other listeners may have taken the room during either wait.
+            // Check the limits again: other listeners may have accepted connections while this one waited for room or
+            // for the rate limit.
             match self.refusal(index, &accepted) {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
@@ -217,7 +220,8 @@ impl Acceptor {
         }
     }
 
-    /// Has the shards close connections that delay their logins. Returns whether any have ended.
+    /// Asks the shards to close connections that are slow to log in, and waits for those to end. Returns whether any
+    /// have ended in time.
     async fn make_room(&self, call: MakeRoom) -> bool {
         let made = async {
             let ended_before = self.ended.get();
@@ -253,10 +257,11 @@ impl Acceptor {
         if has_few && accepted.is_local() { self.exceeded(&self.bounds.at_start, listener, ip) } else { Some(exceeded) }
     }
 
-    /// The narrowest bound that another connection would exceed, and how many count against it. Room within a wider one
-    /// would not help.
+    /// Returns the narrowest bound that another connection would exceed, with the number of connections that count
+    /// against it. Closing connections within a wider bound would not help.
     fn exceeded(&self, configured: &ConnectionLimits, listener: usize, ip: IpAddr) -> Option<(usize, Bound)> {
-        let (open, config) = (self.open.borrow(), &self.setup.config);
+        let open = self.open.borrow();
+        let config = &self.setup.config;
         let all = [
             (open.within(MakeRoom::ForAddress(ip)), (configured.of_address(ip), Bound::Address)),
             (
@@ -269,7 +274,8 @@ impl Acceptor {
     }
 
     fn hand_on(self: &Rc<Self>, client: ClientConnection) {
-        let (metrics, shard) = (&self.setup.metrics.process, fewest(self.open.borrow().by_shard(), &self.blocked));
+        let metrics = &self.setup.metrics.process;
+        let shard = fewest(self.open.borrow().by_shard(), &self.blocked);
         if self.blocked.contains(ShardId(shard)) && self.setup.config.process.cluster.is_some() {
             // The client would wait for its timeout. Without the connection, it asks another broker at once.
             return metrics.connection_refused(RefusalReason::ShardsBlocked);
@@ -280,8 +286,8 @@ impl Acceptor {
 
     fn hand_to(self: &Rc<Self>, ShardId(shard): ShardId, client: ClientConnection) {
         let acceptor = self.clone();
-        let place = Place { shard, listener: client.listener, ip: client.accepted.peer_address().ip() };
-        self.open.borrow_mut().add(place, self.world.rt.now());
+        let scope = ConnectionScope { shard, listener: client.listener, ip: client.accepted.peer_address().ip() };
+        self.open.borrow_mut().add(scope, self.world.rt.now());
         let ended = self.mesh.call(Core::Shard(ShardId(shard)), client);
         self.world.rt.spawn(async move {
             // An error means that the shard has stopped, which also closes the connection.
@@ -292,7 +298,7 @@ impl Acceptor {
                 let has_room = load(wanted.0).has_room_for_one_of(load(shard)) && !acceptor.blocked.contains(wanted);
                 acceptor.hand_to(if has_room { wanted } else { ShardId(shard) }, client);
             }
-            acceptor.open.borrow_mut().remove(place);
+            acceptor.open.borrow_mut().remove(scope);
             acceptor.ended.update(|count| count + 1);
             acceptor.on_ended.beat();
         });

@@ -44,7 +44,7 @@ pub(super) struct Host {
     pub(super) kernel: String,
     pub(super) user: User,
     pub(super) io_uring: IoUring,
-    /// By how much the limit on tasks should rise.
+    /// By how many tasks the system's limit (such as `pids.max`) is too low for full speed; zero if it suffices.
     pub(super) tasks_shortfall: usize,
     /// The hard limits, to which a broker raises its own.
     pub(super) open_files: u64,
@@ -60,7 +60,7 @@ pub(super) struct Host {
 
 /// A network card, or a drive's controller.
 pub(super) struct Device {
-    /// Such as `eth0` or `nvme0`, or else its PCI address.
+    /// The device's name, such as `eth0` or `nvme0`, or else its PCI address.
     pub(super) name: String,
     /// The number of each interrupt, and the processors that get it.
     pub(super) interrupts: Vec<(usize, Vec<usize>)>,
@@ -76,10 +76,10 @@ pub(super) struct User {
 }
 
 pub(super) enum IoUring {
-    /// All executors of the broker have started with it.
+    /// All executors of the broker could start with io_uring.
     Works,
     Missing(runtime::NoIoUring),
-    /// The executors start in neither mode.
+    /// The executors could start neither with io_uring nor with epoll.
     Failed(String),
 }
 
@@ -153,7 +153,7 @@ pub(super) enum DiskTest {
 
 pub(super) struct Speed {
     pub(super) bytes_per_second: f64,
-    /// Small writes, many at a time.
+    /// The rate of small writes, with many in flight at a time.
     pub(super) operations_per_second: f64,
     /// Of a small durable write.
     pub(super) median: Duration,

@@ -1,7 +1,7 @@
 //! The findings of a check, as text for a terminal, as JSON, and as a script.
 //!
-//! *Invariants*: every warning and every failure has a remedy. Paths and names cannot steer the terminal, and
-//! are no part of a script's commands.
+//! *Invariants*: every warning and every failure has a remedy. Control characters in paths and names never reach the
+//! terminal, and no path or name is part of a script's commands.
 //!
 //! With `--json`, the check prints the fields `failures`, `warnings` and `sections`. Each section has a `title` and a
 //! list of `findings`. Each finding has the fields `level`, `subject`, `found` and `remedy`.
@@ -28,7 +28,7 @@ pub(super) struct Finding {
     pub(super) subject: String,
     pub(super) found: String,
     pub(super) remedy: Option<String>,
-    /// The remedy as commands for root, if it needs no decision and touches no data.
+    /// Shell commands with which root can apply the remedy. It is empty if the remedy needs a decision or touches data.
     #[serde(skip)]
     commands: Vec<String>,
 }
@@ -72,7 +72,7 @@ impl Report {
         Report { failures: number(Level::Failure), warnings: number(Level::Warning), sections, is_coloured: false }
     }
 
-    /// All advice as comments, each followed by its commands.
+    /// Returns a shell script that has each warning and failure as a comment, followed by the commands that mend it.
     pub(super) fn script(&self) -> String {
         let mut script = "#!/bin/sh\n# The advice of chronik-server check. Read it, then run it as root.\n\
                           # A reboot undoes what it writes to /proc and /sys.\n"

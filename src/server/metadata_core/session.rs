@@ -230,7 +230,8 @@ impl Session {
         let gone = async {
             self.replied.until(|| self.last_reply.get().filter(|last_reply| last_reply.may_leave).map(|_| true)).await
         };
-        // If all brokers stop at once, the controller may end before its reply arrives.
+        // Also watch the metadata for this broker's fencing: if all brokers stop at once, the controller may end before
+        // its reply arrives.
         let fenced_or_late = async {
             let deadline = self.rt.now().after(limits::LEAVE_MAX);
             while self.rt.now() < deadline {

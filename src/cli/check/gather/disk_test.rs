@@ -115,7 +115,8 @@ fn write_small(file: &File, block: &[u8], sync_writes: bool) -> io::Result<Vec<D
     Ok(times)
 }
 
-/// Returns the overwrites per second. Each writer has its own part of the first cycle, as each shard has its own journal.
+/// Measures how many small overwrites the drive takes per second. Each writer thread has its own region at the start of
+/// the file, as each shard has its own journal.
 fn count_operations(file: &File, block: &[u8]) -> io::Result<f64> {
     const PART_BYTES: u64 = CYCLE_BYTES / WRITERS;
     let begun = Instant::now();
@@ -129,7 +130,7 @@ fn count_operations(file: &File, block: &[u8]) -> io::Result<f64> {
         let writers = (0..WRITERS).map(start).collect::<io::Result<Vec<_>>>()?;
         writers.into_iter().map(|writer| writer.join().expect("a write does not panic")).collect::<io::Result<Vec<_>>>()
     })?;
-    // Only the second half counts, because a cloud's drive allows a burst beyond its limit.
+    // Only the second half of the test counts, because a cloud drive allows a short burst beyond its limit.
     let half = begun.elapsed() / 2;
     Ok(ends.iter().flatten().filter(|end| **end > begun + half).count() as f64 / half.as_secs_f64())
 }

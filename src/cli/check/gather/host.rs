@@ -29,7 +29,8 @@ pub(super) fn gather(config: &Config) -> Host {
     }
 }
 
-/// Starts as many executors as the broker has, and lets them end at once. Also returns the shortfall of tasks.
+/// Starts as many executors as the broker would, and lets them end at once. Returns whether they got io_uring, and by
+/// how much the limit on tasks is too low.
 fn try_executors(config: &Config) -> (IoUring, usize) {
     let idle = |index: usize| ExecutorSpec {
         name: index.to_string(),

@@ -28,7 +28,8 @@ fn device(folder: &Path) -> Option<Device> {
     })
 }
 
-/// `None` for an interrupt that no driver uses.
+/// Reads the number of the interrupt at `path`, and the processors that get it. Returns `None` for an interrupt that no
+/// driver uses.
 fn interrupt(path: &Path) -> Option<(usize, Vec<usize>)> {
     let number = path.file_name()?.to_str()?.parse().ok()?;
     read(format!("/sys/kernel/irq/{number}/actions")).filter(|handlers| !handlers.is_empty())?;

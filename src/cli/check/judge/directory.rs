@@ -27,8 +27,10 @@ const FREE_PERCENT_WANTED: u64 = 10;
 const MEDIAN_MAX: Duration = Duration::from_millis(5);
 const P99_MAX: Duration = Duration::from_millis(50);
 const BYTES_PER_SECOND_MIN: f64 = 100e6;
-/// With fewer writes a second, keyed records wait noticeably for their shards' flush cycles.
+/// The writes per second that a drive should take for each shard. With fewer, keyed records wait noticeably for their
+/// shards' flush cycles.
 const OPERATIONS_PER_SHARD: usize = 500;
+/// A drive that reaches this many writes per second passes, because the test cannot find its real limit.
 const OPERATIONS_MEASURABLE: usize = 20_000;
 
 pub(super) fn judge(config: &Config, user: &User, directory: &Directory) -> Vec<Finding> {

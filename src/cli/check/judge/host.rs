@@ -25,7 +25,7 @@ use crate::cli::check::report::Finding;
 /// Reading these takes a system call and microseconds, and the broker reads the clock for every request.
 const SLOW_CLOCK_SOURCES: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 
-/// `has_broker`: a broker already runs on the data directory.
+/// Returns the findings about the machine. `has_broker` tells whether a broker already runs on the data directory.
 pub(super) fn judge(config: &Config, host: &Host, has_broker: bool) -> Vec<Finding> {
     let executors = config.process.shards + 1;
     let findings = [
