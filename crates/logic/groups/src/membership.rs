@@ -15,7 +15,8 @@ pub(crate) const LEAVES: i32 = -1;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Session {
-    /// `None` after the replay of a new member, because a replay has no clock.
+    /// When the member last sent a heartbeat. `None` for a member that was only replayed from the log, because a replay
+    /// has no clock.
     renewed_at: Option<u64>,
 }
 
@@ -33,36 +34,36 @@ impl Session {
     }
 }
 
-/// From the config that came with a group's last heartbeat. It applies to the running sessions of all members, because a
-/// dead member brings no config.
+/// A group's session timeout, from the config that came with its last heartbeat. It applies to the running sessions of
+/// all members, because a dead member sends no heartbeat that could update its own.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SessionTimeout(Option<i32>);
 
 impl SessionTimeout {
-    /// Returns whether the timeout has changed, and with it the group's next deadline.
+    /// Sets the timeout. Returns whether it has changed, in which case the group's next deadline has changed too.
     pub(crate) fn set(&mut self, timeout_ms: i32) -> bool {
         self.0.replace(timeout_ms) != Some(timeout_ms)
     }
 
-    /// Until the first heartbeat, a group has the longest timeout that its config could name.
+    /// Returns the timeout. Until the group's first heartbeat that is `longest_ms`, the most that its config could set.
     pub(crate) fn ms(self, longest_ms: i32) -> i32 {
         self.0.unwrap_or(longest_ms)
     }
 }
 
-/// The most members of a group under this setting.
+/// The most members that a group may have, given the broker's `setting` for the maximum size.
 pub(crate) fn size_max(setting: i32) -> usize {
     usize::try_from(setting).unwrap_or(0).min(limits::MEMBERS)
 }
 
-/// Whether a heartbeat has a certain fault, and what its sender is then told.
-pub(crate) type Check = (bool, &'static str);
+/// One validation of a heartbeat: whether it has failed, and the error message for the client in that case.
+pub(crate) type HeartbeatCheck = (bool, &'static str);
 
-pub(crate) fn check_lengths<'a>(mut texts: impl Iterator<Item = &'a str>) -> Check {
+pub(crate) fn check_lengths<'a>(mut texts: impl Iterator<Item = &'a str>) -> HeartbeatCheck {
     (texts.any(|text| text.len() > limits::TEXT_BYTES), "an id or a name is too long")
 }
 
-pub(crate) fn refuse_first_fault(checks: &[Check]) -> Result<(), Refusal> {
+pub(crate) fn refuse_first_fault(checks: &[HeartbeatCheck]) -> Result<(), Refusal> {
     let fault = checks.iter().find(|(is_found, _)| *is_found);
     fault.map_or(Ok(()), |(_, fault)| Err(Refusal::new(Error::InvalidRequest, *fault)))
 }

@@ -16,8 +16,9 @@ pub(crate) struct CommittedOffset {
     pub(crate) leader_epoch: i32,
     pub(crate) topic_id: TopicId,
     pub(crate) commit_timestamp_ms: i64,
-    /// For how long before that the group has committed this same offset. No record stores it: it follows from the
-    /// earlier records, so it is too low after loading a log from which compaction has removed them.
+    /// For how many seconds before `commit_timestamp_ms` the group has been committing this same offset. No record
+    /// stores this. It is derived from the earlier records, so it is too low after loading a log from which compaction
+    /// has removed them.
     repeated_seconds: u32,
     /// The offset of its record in `__consumer_offsets`.
     pub(crate) record_offset: i64,
@@ -54,7 +55,8 @@ impl CommittedOffset {
         self.commit_timestamp_ms.saturating_sub(i64::from(self.repeated_seconds) * 1000)
     }
 
-    /// Returns the earlier commit.
+    /// Replaces this commit with `next`, and returns the old one. If the offset is unchanged, the time of its first
+    /// commit is kept.
     fn replace(&mut self, mut next: CommittedOffset) -> CommittedOffset {
         if (next.offset, next.topic_id) == (self.offset, self.topic_id) {
             let seconds = next.commit_timestamp_ms / 1000 - self.moved_timestamp_ms() / 1000;

@@ -119,7 +119,7 @@ pub struct ShareHeartbeat<'a> {
     pub client_host: &'a str,
     /// The caller has checked that the member may describe them.
     pub topics: Option<Vec<&'a str>>,
-    /// What the leaders have answered about [`crate::ShareBeat::withheld`].
+    /// The start offsets that the leaders have chosen for the partitions in [`crate::ShareBeat::withheld`].
     pub starts: Starts,
 }
 

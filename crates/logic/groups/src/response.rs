@@ -202,7 +202,8 @@ pub struct ConsumerBeat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareBeat {
     pub beat: ConsumerBeat,
-    /// The member gets these partitions once a heartbeat brings their starts. Topics go by their first ids.
+    /// The partitions that the member gets only once a heartbeat brings their start offsets. Topics are identified by
+    /// the ids with which they were created.
     pub withheld: Vec<PartitionId>,
 }
 

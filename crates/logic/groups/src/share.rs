@@ -1,7 +1,8 @@
 //! One share group (KIP-932): its members, their assignments, and its progress in each partition.
 //!
 //! *Invariants*: a request only plans records; the durable fields change when those are replayed. A partition is
-//! assigned only with or after the record that counts it, and that of its start (`start`).
+//! assigned only with or after two records: the one that counts its topic's partitions, and the one with its start
+//! offset (see `start`).
 //! *Why* the assignor's targets are not in the log: members may share a partition, so none waits for another. Each takes
 //! its target at its next heartbeat, and a new coordinator assigns again from what the members were told.
 //! *Not here*: locks and deliveries, which the leader of each partition keeps.

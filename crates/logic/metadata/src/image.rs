@@ -33,8 +33,8 @@ mod names;
 mod ordered_map;
 mod quotas;
 mod recover;
+mod shard_counts;
 mod shard_map;
-mod shard_shares;
 mod sites;
 mod snapshot;
 mod store;
@@ -44,7 +44,7 @@ mod tiers;
 use access::Access;
 pub use acls::Acls;
 pub use balance::DRAINING;
-pub(crate) use balance::{Shares, is_true};
+pub(crate) use balance::{CountsByBroker, is_true};
 pub use delta::Delta;
 pub use history::{History, HistoryRelation};
 pub use members::Member;
@@ -52,8 +52,8 @@ use members::Members;
 pub use names::Listing;
 pub(crate) use ordered_map::OrderedMap;
 pub use quotas::Quotas;
+pub(crate) use shard_counts::{BrokerShards, CountsByShard};
 pub use shard_map::ShardMap;
-pub(crate) use shard_shares::{BrokerShards, ShardShares};
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
 pub use store::KnownStore;
@@ -241,8 +241,8 @@ pub struct Image {
     /// Number of partitions that each broker leads. Derived from `topics`, like `partition_count`.
     leader_counts: Arc<BTreeMap<BrokerId, usize>>,
     replica_counts: Arc<BTreeMap<BrokerId, usize>>,
-    shares: Arc<Shares>,
-    shard_shares: Arc<ShardShares>,
+    broker_counts: Arc<CountsByBroker>,
+    shard_counts: Arc<CountsByShard>,
     /// The prefix of each topic's directories. Derived from `topics`, too.
     directories: OrderedMap<(Arc<str>, TopicId), ()>,
     /// The partitions with a reassignment in progress. Derived from `topics`, too.
@@ -280,8 +280,8 @@ impl Image {
             partition_count: 0,
             leader_counts: Arc::default(),
             replica_counts: Arc::default(),
-            shares: Arc::default(),
-            shard_shares: Arc::default(),
+            broker_counts: Arc::default(),
+            shard_counts: Arc::default(),
             directories: OrderedMap::default(),
             moving: OrderedMap::default(),
         }

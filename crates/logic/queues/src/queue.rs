@@ -17,7 +17,7 @@ use model::share::{Ancestor, Progress, ShareConfig, Unfinished};
 
 use crate::{Acknowledgement, Holder, Verdict};
 pub use acquire::{Demand, Grant};
-use suspects::Habits;
+use suspects::ConsumerBehavior;
 
 /// How many pauses prolong a lock. A client that fetches ahead acknowledges only after several. But one that is always
 /// throttled must not hold a record for ever.
@@ -31,7 +31,7 @@ pub struct Queue {
     log_start_offset: i64,
     changes: u64,
     tally: Tally,
-    habits: Habits,
+    consumer_behavior: ConsumerBehavior,
     config: ShareConfig,
     injected: ShareFaults,
 }
@@ -42,17 +42,17 @@ struct Span {
     offsets: Range<i64>,
     /// Those that have ended.
     deliveries: u16,
-    ending: Ending,
+    ending: DeliveryEnd,
     lock: Option<Lock>,
 }
 
 /// How the latest delivery of a record has ended. It is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
-    /// This leader has got no verdict, so the record may have crashed its consumer.
+enum DeliveryEnd {
+    /// This leader has got no acknowledgement for the delivery, so the record may have crashed its consumer.
     Unanswered,
     Released,
-    /// It was the last one that the limit allowed at that time.
+    /// The delivery was the last one that the delivery limit allowed at that time.
     Exhausted,
 }
 
@@ -82,14 +82,15 @@ fn count(offsets: &Range<i64>) -> usize {
 
 impl Span {
     fn new(offsets: Range<i64>, deliveries: u16) -> Span {
-        Span { offsets, deliveries, ending: Ending::Unanswered, lock: None }
+        Span { offsets, deliveries, ending: DeliveryEnd::Unanswered, lock: None }
     }
 
-    /// Only this applies the limit, so a record that waits while the limit is lowered gets one more delivery.
-    fn end_delivery(&mut self, ending: Ending, delivery_limit: u16) {
+    /// Unlocks the records, and counts their delivery. The delivery limit is applied only here, so a record that waits
+    /// while the limit is lowered gets one more delivery.
+    fn end_delivery(&mut self, ending: DeliveryEnd, delivery_limit: u16) {
         self.lock = None;
         self.deliveries = self.deliveries.saturating_add(1);
-        self.ending = if self.deliveries < delivery_limit { ending } else { Ending::Exhausted };
+        self.ending = if self.deliveries < delivery_limit { ending } else { DeliveryEnd::Exhausted };
     }
 
     /// [`Queue::normalize`] then removes the span.
@@ -108,7 +109,7 @@ impl Queue {
             log_start_offset: 0,
             changes: 0,
             tally: Tally::default(),
-            habits: Habits::default(),
+            consumer_behavior: ConsumerBehavior::default(),
             config,
             injected,
         }
@@ -146,13 +147,13 @@ impl Queue {
         for Acknowledgement { offsets, verdict } in all {
             let indexes = self.isolate(offsets);
             for span in &mut self.spans[indexes] {
-                self.habits.observe(span, *verdict);
+                self.consumer_behavior.observe(span, *verdict);
                 match verdict {
                     Verdict::Gap => _ = span.finish(),
                     Verdict::Accept => self.tally.accepted += span.finish(),
                     Verdict::Reject => self.tally.rejected += span.finish(),
                     Verdict::Release if self.injected.release_uncounted => span.lock = None,
-                    Verdict::Release => span.end_delivery(Ending::Released, self.config.delivery_limit),
+                    Verdict::Release => span.end_delivery(DeliveryEnd::Released, self.config.delivery_limit),
                     Verdict::Renew => span.lock = Some(renewed),
                 }
             }
@@ -232,7 +233,7 @@ impl Queue {
     fn release_if(&mut self, ends: impl Fn(Lock) -> bool) -> usize {
         let mut released = 0;
         for span in self.spans.iter_mut().filter(|span| span.lock.is_some_and(&ends)) {
-            span.end_delivery(Ending::Unanswered, self.config.delivery_limit);
+            span.end_delivery(DeliveryEnd::Unanswered, self.config.delivery_limit);
             released += count(&span.offsets);
         }
         self.changes += u64::from(released > 0);
@@ -272,7 +273,7 @@ impl Queue {
             if span.lock.is_none() {
                 let before = span.offsets.start;
                 span.offsets.start = before.max(self.log_start_offset);
-                if span.ending == Ending::Exhausted && !span.offsets.is_empty() {
+                if span.ending == DeliveryEnd::Exhausted && !span.offsets.is_empty() {
                     self.tally.given_up.push(span.offsets.clone());
                     span.finish();
                 }

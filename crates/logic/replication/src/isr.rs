@@ -10,7 +10,7 @@
 mod deletions;
 mod status;
 
-pub use status::{Progress, ReplicaStatus};
+pub use status::{FollowerProgress, ReplicaStatus};
 
 use std::time::Duration;
 
@@ -303,9 +303,9 @@ impl Isr {
         members.any(|replica| self.lacking_since(replica, log_end).is_some_and(|since| now.since(since) > time))
     }
 
-    fn progress(&self, replica: &Replica, log_end: i64) -> Progress {
+    fn progress(&self, replica: &Replica, log_end: i64) -> FollowerProgress {
         let Replica { broker, flushed_end, .. } = *replica;
-        Progress { broker, flushed_end, lacking_since: self.lacking_since(replica, log_end) }
+        FollowerProgress { broker, flushed_end, lacking_since: self.lacking_since(replica, log_end) }
     }
 
     fn lacking_since(&self, replica: &Replica, log_end: i64) -> Option<Monotonic> {

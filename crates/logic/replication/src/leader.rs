@@ -59,7 +59,8 @@ pub struct Leader {
     leadership: Leadership,
     /// Log end offset when this leadership began: earlier leaders wrote all records below it.
     epoch_start_offset: i64,
-    /// No earlier leader has had a higher high watermark than the one with which this leadership began.
+    /// Whether this leadership began with the high watermark of this broker's previous one, so that no earlier leader
+    /// can have had a higher one.
     has_kept_high_watermark: bool,
     offsets: ReplicaOffsets,
     isr: Isr,
@@ -144,15 +145,16 @@ impl Leader {
         self.serves() && self.offsets.high_watermark().0 >= self.epoch_start_offset
     }
 
-    /// Whether this broker still knows the high watermark if it leads again with these epochs. A broker may miss
-    /// states of the metadata, so one of the epochs must prove that no other broker has led in between.
+    /// Whether this leadership's high watermark is still valid if the same broker leads next with these epochs. A
+    /// broker may miss states of the metadata, so one of the epochs must prove that no other broker has led in between.
     pub fn passes_high_watermark_to(&self, leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> bool {
         let is_next =
             leader_epoch.0 - 1 == self.leader_epoch().0 || partition_epoch.0 - 1 == self.isr.partition_epoch().0;
         is_next && self.knows_high_watermark()
     }
 
-    /// The previous leadership has [passed its high watermark](Leader::passes_high_watermark_to) to this one.
+    /// Records that the previous leadership has [passed its high watermark](Leader::passes_high_watermark_to) to this
+    /// one.
     pub fn keep_high_watermark(&mut self) {
         self.has_kept_high_watermark = true;
     }
@@ -379,7 +381,7 @@ impl Leader {
         self.wake_fetches(fx);
     }
 
-    /// Each move of the high watermark wakes this fetch, until it leaves.
+    /// Registers a waiting fetch, which is woken whenever the high watermark moves, until [`Leader::on_fetch_left`].
     pub fn on_fetch_parked(&mut self, ticket: FetchTicket) {
         self.fetches.insert(ticket);
     }

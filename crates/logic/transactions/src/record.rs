@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The value is [flexible](model::fields). Kafka's tags are 0 (the previous producer id), 1 (the next one) and
-//! 2 (i16 version of the protocol). Ours, which Kafka skips, are the predecessor (i64 id, i16 epoch), an empty
-//! one for a refused add, and a topic's id.
+//! 2 (i16 version of the protocol). Ours, which Kafka skips, are the predecessor (i64 id, i16 epoch), an empty tag that
+//! marks a refused AddPartitionsToTxn, and a topic's id.
 //!
 //! | state | meaning |
 //! |---|---|
@@ -96,7 +96,8 @@ pub fn decode_value(value: &[u8]) -> Result<State, Malformed> {
     let (producer, timeout_ms, [status]) = (read_producer(&mut reader)?, reader.i32()?, reader.array()?);
     let status = *Status::ALL.get(usize::from(status)).ok_or(Malformed("the status is unknown"))?;
     let partitions = Partitions(reader.nullable_list(read_topic)?);
-    let (updated_ms, started_ms) = (reader.i64()?, reader.i64()?);
+    let updated_ms = reader.i64()?;
+    let started_ms = reader.i64()?;
     let [next_id, protocol, predecessor, refused_add] = reader
         .some_tagged_fields([NEXT_ID_TAG, PROTOCOL_TAG, PREDECESSOR_TAG, REFUSED_ADD_TAG])?
         .map(|it| it.map(Reader::flexible));

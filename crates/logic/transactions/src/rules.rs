@@ -110,16 +110,19 @@ impl Draft {
         Ok(Poll::Ready(()))
     }
 
-    /// Lets the producer abort a transaction whose first add is refused. librdkafka then sends an abort, and ends the
-    /// producer after INVALID_TXN_STATE. Java's client sends none, so a transaction that stayed open would time out and
-    /// fence it.
+    /// Records that the first AddPartitionsToTxn of a transaction was refused, so that the producer can abort it.
+    /// librdkafka then sends an abort, and would treat INVALID_TXN_STATE as fatal. No transaction is opened: Java's
+    /// client sends no abort, so an open transaction would time out and fence it.
     pub(crate) fn refuse_add(&mut self, producer: Producer) -> Verdict<()> {
         match self.state_of(producer)?.status {
             Status::Prepare(Outcome::Commit) => return Ok(Poll::Pending),
-            // The add may be a late copy from the committed transaction.
+            // The refused request may be a delayed duplicate from the committed transaction, so that one must stay
+            // committed.
             Status::Complete(Outcome::Commit) if !self.bug_abort_on_refused_add => self.note_refused_add(true),
             Status::Empty | Status::Complete(Outcome::Commit) => self.change(|state| {
-                (state.started_ms, state.predecessor, state.is_v2) = (state.updated_ms, None, false);
+                state.started_ms = state.updated_ms;
+                state.predecessor = None;
+                state.is_v2 = false;
                 state.status = Status::Complete(Outcome::Abort);
             }),
             Status::Ongoing | Status::Prepare(Outcome::Abort) | Status::Complete(Outcome::Abort) => {}
@@ -168,14 +171,17 @@ impl Draft {
         let state = self.state_of(request.producer)?;
         match state.status {
             Status::Ongoing => {
-                self.change(|state| (state.status, state.is_v2) = (Status::Prepare(request.outcome), false));
+                self.change(|state| {
+                    state.status = Status::Prepare(request.outcome);
+                    state.is_v2 = false;
+                });
             }
-            // A producer that repeats its commit has begun no other transaction.
+            // A producer that repeats its EndTxn has begun no other transaction, so forget any refused add.
             Status::Prepare(outcome) | Status::Complete(outcome) if outcome == request.outcome => {
                 self.note_refused_add(false)
             }
-            // This abort may mean the committed transaction, so it must fail. If it means the refused one, this error
-            // makes the client go on with a new epoch (KIP-360).
+            // This abort may be meant for the committed transaction, so it must fail. If it is meant for the
+            // transaction whose add was refused, this error makes the client go on with a new epoch (KIP-360).
             Status::Complete(_) if state.has_refused_add => return Err(Error::InvalidProducerIdMapping),
             Status::Empty | Status::Prepare(_) | Status::Complete(_) => return Err(Error::InvalidTxnState),
         }

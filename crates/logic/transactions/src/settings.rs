@@ -15,7 +15,7 @@ pub struct Settings {
     pub bug_send_markers_early: bool,
     /// Injected fault: EndTxn of TV2 does not raise the epoch.
     pub bug_keep_epoch: bool,
-    /// Injected fault: a refused add makes a committed transaction count as aborted.
+    /// Injected fault: a refused AddPartitionsToTxn makes a committed transaction count as aborted.
     pub bug_abort_on_refused_add: bool,
 }
 

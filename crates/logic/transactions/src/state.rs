@@ -20,7 +20,7 @@ pub struct State {
     /// Empty unless the transaction is ongoing or prepared.
     pub partitions: Partitions,
     pub is_v2: bool,
-    /// The latest transaction is committed, and an add of its producer has been refused since.
+    /// Whether the latest transaction is committed, and an AddPartitionsToTxn of its producer has been refused since.
     pub has_refused_add: bool,
     pub updated_ms: i64,
     /// When the latest transaction began; -1 if there was none.

@@ -1,9 +1,9 @@
 //! The assignor of share groups, in which a partition may have several members.
 //!
-//! Every partition of a pool gets equally many members: its subscribers divided by its partitions, rounded up, as in
-//! Kafka. So spare members help in all partitions, and a member that hangs stops none. Where that number is one, the
-//! uniform assignor decides. Elsewhere each subscriber gets one or two partitions, and keeps those that it had if they
-//! have room.
+//! A *pool* is a set of topics with the same subscribers. Every partition of a pool gets equally many members: its
+//! subscribers divided by its partitions, rounded up, as in Kafka. So spare members help in all partitions, and a
+//! member that hangs stops none. Where that number is one, the uniform assignor decides. Elsewhere each subscriber gets
+//! one or two partitions, and keeps those that it had if they have room.
 
 use std::collections::BTreeMap;
 
@@ -24,24 +24,25 @@ pub(crate) fn assign(members: &[Member], partition_counts: &BTreeMap<TopicId, i3
     let exclusive = exclusive.into_iter().flat_map(|pool| pool.topics).collect();
     let mut assignments = Assignor::Uniform.assign(members, &exclusive);
     for pool in shared {
-        let mut sharers =
-            Vec::from_iter(pool.subscribers.iter().map(|&at| Sharer::new(at, &members[at], &pool.topics)));
-        // The members with the least choice come first.
-        sharers.sort_by_key(|sharer| (sharer.owned.len(), members[sharer.at].id));
-        share(&pool.topics, &mut sharers);
-        for sharer in sharers {
-            for (topic, index) in sharer.assigned {
-                assignments[sharer.at].entry(topic).or_default().insert(index);
+        let mut pool_members =
+            Vec::from_iter(pool.subscribers.iter().map(|&at| PoolMember::new(at, &members[at], &pool.topics)));
+        // Members with the fewest previous partitions choose first, so that they can keep one.
+        pool_members.sort_by_key(|pool_member| (pool_member.owned.len(), members[pool_member.at].id));
+        assign_pool(&pool.topics, &mut pool_members);
+        for pool_member in pool_members {
+            for (topic, index) in pool_member.assigned {
+                assignments[pool_member.at].entry(topic).or_default().insert(index);
             }
         }
     }
     assignments
 }
 
-/// A member, with its partitions in one pool.
-struct Sharer {
+/// A member of a share group, with its partitions in one pool of topics.
+struct PoolMember {
+    /// The member's index in the group.
     at: usize,
-    /// Those of its previous target that it has not been given again.
+    /// The partitions of the member's previous assignment that it has not been given again yet.
     owned: Vec<Partition>,
     assigned: Vec<Partition>,
 }
@@ -49,11 +50,11 @@ struct Sharer {
 /// How many more members each partition needs.
 type Vacancies = BTreeMap<Partition, usize>;
 
-impl Sharer {
-    fn new(at: usize, member: &Member, topics: &[(TopicId, i32)]) -> Sharer {
+impl PoolMember {
+    fn new(at: usize, member: &Member, topics: &[(TopicId, i32)]) -> PoolMember {
         let topics = topics.iter().filter_map(|(topic, _)| member.owned.get_key_value(topic));
         let owned = topics.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)));
-        Sharer { at, owned: owned.collect(), assigned: Vec::new() }
+        PoolMember { at, owned: owned.collect(), assigned: Vec::new() }
     }
 
     fn take(&mut self, partition: Partition, vacancies: &mut Vacancies) {
@@ -71,29 +72,32 @@ impl Sharer {
 }
 
 /// Gives every member a first partition, and then fills the remaining vacancies with second ones.
-fn share(topics: &[(TopicId, i32)], sharers: &mut [Sharer]) {
+fn assign_pool(topics: &[(TopicId, i32)], pool_members: &mut [PoolMember]) {
     let partitions = topics.iter().flat_map(|&(topic, count)| (0..count).map(move |index| (topic, index)));
-    let members_each = sharers.len().div_ceil(partitions.clone().count());
+    let members_each = pool_members.len().div_ceil(partitions.clone().count());
     let vacancies = &mut Vacancies::from_iter(partitions.map(|partition| (partition, members_each)));
-    sharers.iter_mut().for_each(|sharer| sharer.keep_one(vacancies));
-    let open = unclaimed_first(vacancies, sharers);
-    for (sharer, partition) in sharers.iter_mut().filter(|sharer| sharer.assigned.is_empty()).zip(open) {
-        sharer.take(partition, vacancies);
+    pool_members.iter_mut().for_each(|pool_member| pool_member.keep_one(vacancies));
+    let open = unclaimed_first(vacancies, pool_members);
+    for (pool_member, partition) in
+        pool_members.iter_mut().filter(|pool_member| pool_member.assigned.is_empty()).zip(open)
+    {
+        pool_member.take(partition, vacancies);
     }
-    sharers.iter_mut().for_each(|sharer| sharer.keep_one(vacancies));
-    let open = unclaimed_first(vacancies, sharers);
-    let mut spare = Vec::from_iter(sharers.iter_mut().filter(|sharer| sharer.assigned.len() == 1));
+    pool_members.iter_mut().for_each(|pool_member| pool_member.keep_one(vacancies));
+    let open = unclaimed_first(vacancies, pool_members);
+    let mut spare = Vec::from_iter(pool_members.iter_mut().filter(|pool_member| pool_member.assigned.len() == 1));
     for partition in open {
-        let at = spare.iter().position(|sharer| sharer.assigned != [partition]);
+        let at = spare.iter().position(|pool_member| pool_member.assigned != [partition]);
         spare.swap_remove(at.expect("more members are spare than a partition has")).take(partition, vacancies);
     }
 }
 
-/// One entry for each vacancy. Those that a previous owner could fill come last.
-fn unclaimed_first(vacancies: &Vacancies, sharers: &[Sharer]) -> Vec<Partition> {
+/// Lists each partition once for each member that it still needs. The vacancies that a previous owner could fill come
+/// last.
+fn unclaimed_first(vacancies: &Vacancies, pool_members: &[PoolMember]) -> Vec<Partition> {
     let mut unclaimed = vacancies.clone();
     let mut claimed = Vec::new();
-    for partition in sharers.iter().flat_map(|sharer| &sharer.owned) {
+    for partition in pool_members.iter().flat_map(|pool_member| &pool_member.owned) {
         if let Some(count @ 1..) = unclaimed.get_mut(partition) {
             *count -= 1;
             claimed.push(*partition);

@@ -56,7 +56,8 @@ pub struct OffsetStatus {
     pub partition: i32,
     pub offset: i64,
     pub commit_timestamp_ms: i64,
-    /// The first known commit of this offset. Java clients commit an unchanged offset again and again.
+    /// The time of the first known commit of this offset. It can be before the latest commit, because Java clients
+    /// commit an unchanged offset again and again.
     pub moved_timestamp_ms: i64,
 }
 

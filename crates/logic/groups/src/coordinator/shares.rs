@@ -105,8 +105,9 @@ impl Groups {
         effects.answer_after(ticket, Response::DescribeShareOffsets(progress), self.shown_at(None));
     }
 
-    /// Sets start offsets of an empty group, which is created if necessary. Topics go by their first ids. `starts` has
-    /// the same offsets with their lineages, as far as the leaders have answered.
+    /// Sets start offsets of an empty share group, which is created if necessary. Topics are identified by the ids with
+    /// which they were created. `starts` has the same offsets with the leader epochs of their logs, for the partitions
+    /// whose leaders have answered.
     pub fn alter_share_offsets(
         &mut self,
         ticket: Ticket,

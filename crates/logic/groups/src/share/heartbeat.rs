@@ -39,7 +39,8 @@ impl Group {
         config: &ShareConfig,
     ) -> Result<ShareBeat, Refusal> {
         self.admit(around.settings, request)?;
-        let (id, member_id) = (request.member_id, Arc::<str>::from(request.member_id));
+        let id = request.member_id;
+        let member_id = Arc::<str>::from(request.member_id);
         if request.member_epoch == LEAVES {
             around.records = self.remove(std::slice::from_ref(&member_id));
             return Ok(ShareBeat { beat: membership::left(member_id, LEAVES), withheld: Vec::new() });
@@ -54,7 +55,8 @@ impl Group {
         }
         let (mut assigned, is_final) = self.target_for(now, around, id, has_new_topics.then_some(&profile))?;
         let withheld = self.withhold_unstarted(around, request, config, &mut assigned);
-        let (current, mut member_epoch) = (self.current(id), self.group_epoch());
+        let current = self.current(id);
+        let mut member_epoch = self.group_epoch();
         // A new assignment needs a new member epoch, which shows later whether the member has received it.
         if has_new_topics || assigned != current.assigned && current.member_epoch == member_epoch {
             around.records.push(self.raise_epoch());

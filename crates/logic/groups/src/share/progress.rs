@@ -1,7 +1,7 @@
 //! A share group's progress in its topics: where each partition begins, who may change it, resets and deletions.
 //!
 //! *Why* a record for each topic: it counts all partitions at once, however many they are. A partition gets a record of
-//! its own with its start, or when a leader first loads it.
+//! its own when its start offset is chosen, or when a leader first loads it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

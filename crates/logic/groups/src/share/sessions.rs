@@ -7,7 +7,8 @@ use crate::record::share::Change;
 use crate::{Now, Record, Settings};
 
 impl Group {
-    /// Returns the time by which the group's sessions must next be checked.
+    /// Renews a member's session, and applies the timeout that came with its heartbeat. Returns the time by which the
+    /// group's sessions must next be checked.
     pub(crate) fn renew_session(&mut self, now: Now, member_id: &str, timeout_ms: i32) -> u64 {
         self.members.get_mut(member_id).into_iter().for_each(|member| member.session.renew(now));
         let wait_ms = if self.session_timeout.set(timeout_ms) { 0 } else { timeout_ms };

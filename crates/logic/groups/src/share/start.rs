@@ -1,8 +1,8 @@
-//! Stores where a group begins in a new partition, before any member is assigned that partition.
+//! Stores the offset at which a share group begins in a new partition, before any member is assigned that partition.
 //!
-//! *Why*: `latest` and `by_duration` name a place that moves. If the first fetch chose it, a full budget or a change of
-//! leader would make the group skip records that were written while its members waited for them.
-//! *Invariants*: a heartbeat never replaces a start. A partition whose leader does not answer holds up no other.
+//! *Why*: `latest` and `by_duration` name an offset that moves. If the first fetch chose it, a full memory budget or a
+//! change of leader would make the group skip records that were written while its members waited for them.
+//! *Invariants*: a heartbeat never replaces a start offset. A partition whose leader does not answer holds up no other.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::record::share::{Change, PartitionState};
 use crate::{Record, ShareHeartbeat, limits};
 
 impl Group {
-    /// Plans the records of the request's starts. Then takes the partitions that still lack one out of the sender's
-    /// `target`, and returns them.
+    /// Plans the records for the start offsets that the heartbeat brings. Then removes the partitions that still lack a
+    /// start offset from the member's `target` assignment, and returns them.
     pub(super) fn withhold_unstarted(
         &self,
         around: &mut Surroundings<'_>,
@@ -47,12 +47,14 @@ impl Group {
         withheld
     }
 
-    /// A partition beyond those that are counted has been added, and so starts at 0.
+    /// Whether the group still needs a start offset for this partition. A partition that was added after the group
+    /// counted its topic's partitions needs none, because it starts at 0.
     fn lacks_start(&self, id: PartitionId) -> bool {
         self.counts(id.topic_id).is_none() || self.partition_state(id).is_some_and(|state| state.progress.is_none())
     }
 
-    /// Takes as many starts as fit into the batch, and returns their partitions.
+    /// Adds records for as many of `starts` as fit into one batch. Returns the partitions that need not wait any
+    /// longer.
     fn plan_starts(&self, starts: &Starts, records: &mut Vec<Record>) -> BTreeSet<PartitionId> {
         let size = |record: &Record| record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
         let mut bytes: usize = records.iter().map(size).sum();
@@ -63,7 +65,8 @@ impl Group {
                 if bytes >= limits::SHARE_BATCH_BYTES || !is_sound(progress) {
                     continue;
                 }
-                // This fences earlier leaders, which would lower the start to fit their logs.
+                // Raising the leader epoch fences earlier leaders, which would lower the start offset to fit their
+                // shorter logs.
                 let leader_epoch = before.leader_epoch.max(progress.leader_epoch());
                 let state = PartitionState { leader_epoch, progress: Some(progress.clone().into()), ..before };
                 let record = Change::Partition(id, Some(state)).write(&self.id);

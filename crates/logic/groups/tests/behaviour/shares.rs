@@ -124,7 +124,8 @@ impl Broker {
     }
 
     fn seek(&mut self, index: i32, offset: i64) -> Result<(), Error> {
-        let (topics, offsets) = (&self.topics.clone(), [(partition(index), offset)]);
+        let topics = &self.topics.clone();
+        let offsets = [(partition(index), offset)];
         let response =
             self.ask(|it, _, ticket, fx| it.alter_share_offsets(ticket, "g", &offsets, &Starts::new(), topics, fx));
         contents!(AlterShareOffsets, response).map_err(|refusal| refusal.error)

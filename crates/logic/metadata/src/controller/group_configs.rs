@@ -59,9 +59,11 @@ pub const CHOICES: [Choice; 3] = [OFFSET_RESET, ISOLATION, RENEWAL];
 /// Numbers that are only stored, so that what is written for Kafka works. Assignors here are paced by their work.
 pub const WITHOUT_EFFECT: [&str; 2] = ["consumer.assignment.interval.ms", "share.assignment.interval.ms"];
 
-/// Chronik's own config, for groups of every protocol. It only decides what is reported, so its bounds are fixed.
+/// The group config for the time without progress after which a partition is reported as stalled. It is Chronik's own,
+/// and applies to groups of every protocol. It only decides what is reported, so its bounds are fixed.
 pub const STALL_TIMEOUT: &str = "stall.timeout.ms";
-/// The default leaves room for Kafka Connect, which commits every minute.
+/// The bounds and the default of [`STALL_TIMEOUT`]. The default leaves room for Kafka Connect, which commits every
+/// minute.
 const STALL_TIMEOUT_MS: Bounded = Bounded { min: 1_000, default: 150_000, max: i32::MAX };
 
 /// Longest value, which may have spaces around its number.
@@ -84,7 +86,7 @@ pub fn settings_of(name: &str) -> [String; 3] {
     [".min.", ".", ".max."].map(|infix| format!("group.{}", name.replacen('.', infix, 1)))
 }
 
-/// `stored` is what clients have set.
+/// Returns a group's `stall.timeout.ms`, given the configs that clients have `stored` for the group.
 pub fn stall_timeout_ms(stored: Option<&Configs>) -> i32 {
     STALL_TIMEOUT_MS.in_force(stored.and_then(|configs| configs.get(STALL_TIMEOUT)))
 }

@@ -9,7 +9,7 @@ use model::{BrokerId, level};
 use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
-use super::placement::{Freedom, Placer};
+use super::placement::{AllowedChanges, Placer};
 use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Rules, duplicates, names, placement};
 use crate::change::{Action, CreatePartitions, NewPartitions, PartitionRecord};
 use crate::image::{Image, Topic};
@@ -122,8 +122,8 @@ fn increase(
     if partitions.len() > room {
         return Err(CreatePartitionsError::TooManyPartitions);
     }
-    let freedom = Freedom { may_change_id: false, may_rotate: request.assignments.is_none() };
-    placer.shards.spread(topic.id, &mut partitions, freedom);
+    let allowed = AllowedChanges { may_change_id: false, may_rotate: request.assignments.is_none() };
+    placer.shards.spread(topic.id, &mut partitions, allowed);
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = topic.listing.first_epoch);
     Ok(NewPartitions { topic_id: topic.id.into(), partitions })
 }

@@ -21,29 +21,29 @@ use model::{BrokerId, TopicId, level};
 
 use super::names::COORDINATED;
 use crate::change::PartitionRecord;
-use crate::image::{Broker, Image, PLACEMENT, Placement, ShardShares, Shares, Topic};
+use crate::image::{Broker, CountsByBroker, CountsByShard, Image, PLACEMENT, Placement, Topic};
 use ring::Ring;
-pub(super) use spread::Freedom;
-use spread::Spreader;
+pub(super) use spread::AllowedChanges;
+use spread::ShardSpreader;
 
 pub(super) struct Placer {
     image: Image,
     /// Includes the partitions that this request has already placed.
-    shares: Shares,
-    pub(super) shards: Spreader,
+    counts: CountsByBroker,
+    pub(super) shards: ShardSpreader,
 }
 
 impl Placer {
     /// Places the topics of users.
     pub(super) fn new(image: &Image) -> Placer {
-        let shards = Spreader::new(image.shard_shares().clone().with(coordinated(image), -1));
-        Placer { image: image.clone(), shares: image.shares().clone().with(coordinated(image), -1), shards }
+        let shards = ShardSpreader::new(image.shard_counts().clone().with(coordinated(image), -1));
+        Placer { image: image.clone(), counts: image.broker_counts().clone().with(coordinated(image), -1), shards }
     }
 
     /// Places the topics of coordinators.
     pub(super) fn for_coordinators(image: &Image) -> Placer {
-        let shards = Spreader::new(ShardShares::new(image.brokers().values()).with(coordinated(image), 1));
-        Placer { image: image.clone(), shares: Shares::default().with(coordinated(image), 1), shards }
+        let shards = ShardSpreader::new(CountsByShard::new(image.brokers().values()).with(coordinated(image), 1));
+        Placer { image: image.clone(), counts: CountsByBroker::default().with(coordinated(image), 1), shards }
     }
 
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
@@ -70,7 +70,7 @@ impl Placer {
         let ring = self.ring(topic_id, self.staying());
         let (chosen, live) = (ring.choose(usize::try_from(count).unwrap_or(0), replicas), ring.turns());
         let placed = (first..=i32::MAX).zip(chosen).map(|(partition, brokers)| {
-            self.shares.count(&brokers, 1);
+            self.counts.count(&brokers, 1);
             let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
             fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(live)]), stride(&self.image, live))
         });
@@ -97,7 +97,7 @@ impl Placer {
         let placed = partitions.zip(chosen).map(|(partition, brokers)| {
             let record = with_roles(image, partition, &brokers, Some(placement))
                 .ok_or_else(|| format!("{PLACEMENT}={placement} cannot be met: no broker that could lead is live"))?;
-            self.shares.count(&brokers, 1);
+            self.counts.count(&brokers, 1);
             Ok(PartitionRecord { stride: stride(image, leaders.unwrap_or(0)), ..record })
         });
         placed.collect()
@@ -108,7 +108,7 @@ impl Placer {
     }
 
     fn ring<'a>(&'a self, topic_id: TopicId, brokers: impl Iterator<Item = &'a Broker>) -> Ring<'a> {
-        Ring::new(brokers, &self.shares, topic_id, &Shares::default().with(self.image.topic(topic_id), 1))
+        Ring::new(brokers, &self.counts, topic_id, &CountsByBroker::default().with(self.image.topic(topic_id), 1))
     }
 }
 

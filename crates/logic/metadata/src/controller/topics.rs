@@ -11,7 +11,7 @@ use model::{BrokerId, TopicId, level};
 use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
-use super::placement::{Freedom, Placer};
+use super::placement::{AllowedChanges, Placer};
 use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Restored, Rules, duplicates, names, placement, tier_configs};
 use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
 use crate::image::{Configs, Image, Listing, PLACEMENT, Placement};
@@ -87,7 +87,8 @@ impl CreateTopicError {
 /// The result for each topic, in the order of the request; duplicates are listed once.
 pub(crate) type CreateTopicsOutcome = Vec<(String, Result<CreatedTopic, CreateTopicError>)>;
 
-/// Creates topics. `ids` are new random ids, at least as many as `requests`. A topic may get a variant of its id.
+/// Creates topics. `ids` are new random ids, at least as many as `requests`. A few bits of an id may be changed, to put
+/// the topic on less crowded shards.
 pub fn create_topics(
     image: &Image,
     requests: &[NewTopic],
@@ -200,8 +201,8 @@ pub(super) fn create_topic(
             placed.map_err(CreateTopicError::InvalidReplicationFactor)?
         }
     };
-    let freedom = Freedom { may_change_id: true, may_rotate: request.assignments.is_empty() };
-    let id = placer.shards.spread(id, &mut partitions, freedom);
+    let allowed = AllowedChanges { may_change_id: true, may_rotate: request.assignments.is_empty() };
+    let id = placer.shards.spread(id, &mut partitions, allowed);
     let first_epoch = if rules.injected.restart_leader_epochs { 0 } else { image.epoch_floor(&request.name) };
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = first_epoch);
     let listing = Listing { first_epoch, ..Listing::default() }.recorded();

@@ -218,12 +218,13 @@ impl Image {
         gone: impl IntoIterator<Item = (PartitionId, &'a Partition)>,
         come: impl IntoIterator<Item = (PartitionId, &'a Partition)>,
     ) {
-        let (leaders, replicas) = (Arc::make_mut(&mut self.leader_counts), Arc::make_mut(&mut self.replica_counts));
+        let leaders = Arc::make_mut(&mut self.leader_counts);
+        let replicas = Arc::make_mut(&mut self.replica_counts);
         for ((id, partition), step) in come.into_iter().map(|it| (it, 1)).chain(gone.into_iter().map(|it| (it, -1))) {
             let count = |count: &mut usize| *count = count.saturating_add_signed(step);
             count(&mut self.partition_count);
-            Arc::make_mut(&mut self.shares).count(partition.target(), step);
-            Arc::make_mut(&mut self.shard_shares).count(id, partition, step);
+            Arc::make_mut(&mut self.broker_counts).count(partition.target(), step);
+            Arc::make_mut(&mut self.shard_counts).count(id, partition, step);
             partition.leader.iter().for_each(|broker| count(leaders.entry(*broker).or_default()));
             partition.replicas.iter().for_each(|broker| count(replicas.entry(*broker).or_default()));
         }

@@ -18,16 +18,17 @@ pub(super) const CREATED_FEATURE: &str = "chronik.created";
 /// The counts that the balancer evens out: a partition counts for its preferred leader, whichever broker leads it now,
 /// and a move counts as complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Shares(BTreeMap<BrokerId, Share>);
+pub(crate) struct CountsByBroker(BTreeMap<BrokerId, PartitionCounts>);
 
+/// How many partitions a broker or a shard leads, and of how many it has a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Share {
+pub(crate) struct PartitionCounts {
     pub(crate) leaders: isize,
     pub(crate) replicas: isize,
 }
 
-impl Shares {
-    pub(crate) fn of(&self, broker: BrokerId) -> Share {
+impl CountsByBroker {
+    pub(crate) fn of(&self, broker: BrokerId) -> PartitionCounts {
         self.0.get(&broker).copied().unwrap_or_default()
     }
 
@@ -44,7 +45,7 @@ impl Shares {
     }
 
     /// Adds each partition of these topics `step` times.
-    pub(crate) fn with<'a>(mut self, topics: impl IntoIterator<Item = &'a Arc<Topic>>, step: isize) -> Shares {
+    pub(crate) fn with<'a>(mut self, topics: impl IntoIterator<Item = &'a Arc<Topic>>, step: isize) -> CountsByBroker {
         topics.into_iter().flat_map(|topic| topic.partitions.values()).for_each(|it| self.count(it.target(), step));
         self
     }
@@ -52,8 +53,8 @@ impl Shares {
 
 impl Image {
     /// Of all topics that are not hidden.
-    pub(crate) fn shares(&self) -> &Shares {
-        &self.shares
+    pub(crate) fn broker_counts(&self) -> &CountsByBroker {
+        &self.broker_counts
     }
 
     /// Whether the broker is being emptied. It gets no new replicas.

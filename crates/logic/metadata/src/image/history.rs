@@ -85,7 +85,8 @@ impl History {
         (id, index) == (0, 0) || self.terms.iter().any(includes)
     }
 
-    /// Whether that change is this history's own, and has used up an eighth of the terms for which it is remembered.
+    /// Whether `change_id` belongs to this history, and is old enough that it should be renewed before it is forgotten:
+    /// an eighth of the terms that the history remembers have begun since.
     pub fn is_fading(&self, change_id: (u32, u64)) -> bool {
         let later_terms = self.terms.iter().filter(|term| term.first_index > change_id.1);
         self.remembers(change_id) && later_terms.count() >= TERMS_MAX / 8

@@ -13,16 +13,17 @@ use model::{Id, LeaderEpoch, TopicId, level};
 
 use super::{Image, Topic};
 
-/// Names share this many floors, so none is ever forgotten. A collision only makes a topic begin higher.
+/// The number of epoch floors. An epoch floor is the lowest leader epoch for the next topic of a name. Names are hashed
+/// onto the floors, so none is ever forgotten, and a collision only makes a topic begin higher.
 const FLOORS: i32 = 1 << 16;
 /// The elections that a hidden topic can have before it reaches the leader epochs of its successor.
 const EPOCHS_RESERVED: i32 = 100;
-/// Later elections and recoveries need room above a floor.
+/// The highest epoch floor, which leaves room for later elections and recoveries.
 const FLOOR_MAX: i32 = i32::MAX / 2;
 /// A topic remembers the skipped epochs of this many undeletions.
 const UNDELETIONS_KEPT: usize = 16;
 
-/// How a topic has come by its name.
+/// The leader epochs and ids that a topic has had under its names.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Listing {
     /// The leader epoch with which the topic was created or last undeleted. Added partitions begin with it too.
@@ -37,7 +38,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// `None` if a record need not have it.
+    /// The value to store in a topic's record; `None` if it is the default, which need not be stored.
     pub(crate) fn recorded(&self) -> Option<Listing> {
         (*self != Listing::default()).then(|| self.clone())
     }
@@ -99,12 +100,13 @@ impl Image {
         self.epoch_floors.get(&floor_of(name)).copied().unwrap_or(0)
     }
 
-    /// Catches up on the topics that were hidden at a lower level.
+    /// Sets the epoch floors for the topics that were deleted, and kept for undeletion, before the upgrade to
+    /// [`level::SUCCESSORS`].
     pub(super) fn raise_floors_of_hidden_topics(&mut self) {
         Vec::from_iter(self.hidden_topics().cloned()).iter().for_each(|topic| self.raise_epoch_floor(topic));
     }
 
-    /// The topic gives up its name.
+    /// Called when `topic` gives up its name. Makes the next topic of that name begin with higher leader epochs.
     pub(super) fn raise_epoch_floor(&mut self, topic: &Topic) {
         if self.level() >= level::SUCCESSORS {
             let floor = topic.unused_epoch().saturating_add(EPOCHS_RESERVED).min(FLOOR_MAX);
@@ -113,7 +115,7 @@ impl Image {
     }
 }
 
-/// Snapshots depend on this hash.
+/// The index of the epoch floor that `name` uses. Snapshots store floors by this index, so the hash must never change.
 fn floor_of(name: &str) -> i32 {
     model::coordinator::partition_for(name, FLOORS)
 }

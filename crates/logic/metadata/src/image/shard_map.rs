@@ -24,7 +24,7 @@ use super::{Broker, Image, Partition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardMap {
     shards: u64,
-    /// See [`Broker::default_stride`].
+    /// The stride for partitions that have none of their own: see [`Broker::default_stride`].
     default_stride: u32,
 }
 
@@ -44,8 +44,8 @@ impl ShardMap {
         self.with_stride(id, partition.map_or(0, |partition| partition.stride))
     }
 
-    /// Ids that differ from `id` in a few random bits, beginning with `id` itself. With up to `shards` shards, each shard
-    /// is the first one of some of them.
+    /// Returns `id`, followed by ids that differ from it in a few of its random bits. On a broker with up to `shards`
+    /// shards, every shard is the first shard of at least one of them.
     pub(crate) fn variants(id: TopicId, shards: u16) -> impl Iterator<Item = TopicId> {
         let (high, low) = id.0.as_u64_pair();
         (0..u64::from(shards).next_power_of_two())
@@ -70,9 +70,12 @@ impl ShardMap {
 }
 
 fn least_common_multiple(a: u64, b: u64) -> u64 {
-    let (mut divisor, mut rest) = (a, b);
+    let mut divisor = a;
+    let mut rest = b;
     while rest > 0 {
-        (divisor, rest) = (rest, divisor % rest);
+        let remainder = divisor % rest;
+        divisor = rest;
+        rest = remainder;
     }
     a / divisor * b
 }
@@ -109,7 +112,7 @@ mod tests {
         }
     }
 
-    /// Brokers of earlier builds compute this, as leaders and as followers.
+    /// Brokers of earlier builds compute this mapping, as leaders and as followers, so it must not change.
     #[test]
     fn without_strides_partitions_only_go_round_the_shards() {
         let map = ShardMap { shards: 15, default_stride: 0 };

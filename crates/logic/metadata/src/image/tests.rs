@@ -128,9 +128,9 @@ proptest! {
             *replicas.entry(*broker).or_insert(0usize) += 1;
         }
         prop_assert_eq!(&replicas, image.replica_counts());
-        prop_assert_eq!(&super::Shares::default().with(image.listed_topics(), 1), image.shares());
-        let recounted = super::ShardShares::new(image.brokers().values()).with(image.listed_topics(), 1);
-        prop_assert_eq!(&recounted, image.shard_shares());
+        prop_assert_eq!(&super::CountsByBroker::default().with(image.listed_topics(), 1), image.broker_counts());
+        let recounted = super::CountsByShard::new(image.brokers().values()).with(image.listed_topics(), 1);
+        prop_assert_eq!(&recounted, image.shard_counts());
         prop_assert_eq!(image.directories.len(), image.topics().count());
         for topic in image.topics() {
             prop_assert!(image.has_directory(&topic.directory));

@@ -1,7 +1,7 @@
 //! Locks records that have been read, the lowest offsets first.
 //!
 //! *Invariants*: only offsets of the read are locked or finished, whatever has changed since the read began.
-//! *Not here*: which records are delivered apart (`suspects`).
+//! *Not here*: which records are delivered apart from others because they keep failing (`suspects`).
 
 use std::ops::Range;
 
@@ -11,14 +11,14 @@ use super::suspects::Suspicion;
 use super::{Queue, Span, count, join};
 use crate::{AcquireMode, Delivery, Holder};
 
-/// The limits of a whole [`Grant`].
+/// Who asks for records in one share fetch, and the limits for all that it gets from this queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Demand {
     pub holder: Holder,
     pub mode: AcquireMode,
-    /// The client's limit.
+    /// The most records that the client has asked for.
     pub records_max: usize,
-    /// The broker's limit, which holds in both modes.
+    /// The most records that the broker allows, in both acquire modes.
     pub allowance: usize,
     /// Whether the response has no records of other partitions so far.
     pub is_first: bool,
@@ -27,10 +27,11 @@ pub struct Demand {
 /// What one fetch gets from a queue, in one read or several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
-    /// In the order of their offsets.
+    /// The locked records, in the order of their offsets.
     pub deliveries: Vec<Delivery>,
     records: usize,
-    /// The first record decides both.
+    /// How the grant's records must be kept apart from others, if they keep failing. The first record decides this and
+    /// `suspects_max`.
     suspicion: Option<Suspicion>,
     suspects_max: usize,
 }
@@ -56,7 +57,7 @@ impl Queue {
         self.available_from(i64::MIN, self.free_locks()).next().map(|span| span.offsets.start)
     }
 
-    /// Where the next read for `grant` begins; `None`: the grant is complete.
+    /// The offset at which the next read for `grant` begins; `None` if the grant can take no more records.
     pub fn next_read(&self, demand: Demand, grant: &Grant) -> Option<i64> {
         let next = self.available_from(grant.end_offset(), self.free_locks()).next()?;
         (self.room(demand, grant, &next) > 0).then_some(next.offsets.start)
@@ -68,8 +69,8 @@ impl Queue {
         self.available_from(i64::MIN, self.free_locks()).map(below_end).sum()
     }
 
-    /// Adds to `grant`. `batches` are the offsets of the batches in `read` that consumers may get, in order. The other
-    /// offsets of `read` are finished without a delivery.
+    /// Locks records among the offsets in `read`, and adds them to `grant`. `batches` are the offsets of those batches
+    /// in `read` that consumers may get, in order. The other offsets of `read` are finished without a delivery.
     pub fn acquire(
         &mut self,
         now: Monotonic,
@@ -142,7 +143,8 @@ impl Queue {
         self.config.locks_max.saturating_sub(self.unfinished())
     }
 
-    /// The records that can be locked. New offsets are taken only in order.
+    /// The spans from offset `from` on that can be locked: released records, and then up to `free_locks` new offsets.
+    /// New offsets are offered only if none before them would be skipped.
     fn available_from(&self, from: i64, free_locks: usize) -> impl Iterator<Item = Span> {
         let released = self.spans[self.index_of(from)..].iter().filter(|span| span.lock.is_none());
         let new = self.end_offset..self.end_offset.saturating_add(free_locks as i64);

@@ -1,7 +1,8 @@
 //! Decides which records are delivered apart from others, because they have used up half of their deliveries.
 //!
 //! *Why*: a poison record fails its whole poll, and would take the other records to the delivery limit. But each record
-//! that comes apart costs a poll, so the distance follows what is known about the failure:
+//! that is delivered separately costs a poll, so how far records are separated depends on what is known about the
+//! failure:
 //!
 //! | the latest delivery | before the last delivery | the last delivery |
 //! |---|---|---|
@@ -9,34 +10,37 @@
 //! | was released | in halves, beside other partitions | alone in the response |
 //! | was released, by consumers that judge each record | like any record | alone in its partition |
 
-use super::{Ending, Lock, Queue, Span};
+use super::{DeliveryEnd, Lock, Queue, Span};
 use crate::Verdict;
 
-/// One release makes no suspect: with a limit of 2, every retry would take a poll of its own.
+/// A released record is delivered apart from others only after at least this many deliveries. Otherwise, with a
+/// delivery limit of 2, every retry would take a poll of its own.
 const RELEASED_DELIVERIES_MIN: u16 = 2;
 
-/// A grant has only records under the same suspicion.
+/// How records that keep failing are kept apart from others. One fetch gets only records with the same suspicion from a
+/// queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Suspicion {
-    /// How often the number of these records is halved for one grant, down to 1.
+    /// How many times the number of such records in one fetch is halved, down to a single record.
     pub(super) halvings: u32,
-    /// The response must have no records of other partitions either.
+    /// Whether the response must also have no records of other partitions.
     pub(super) is_alone: bool,
 }
 
-/// What acknowledgements have shown about the group's consumers.
+/// What acknowledgements have shown about whether the group's consumers fail single records or whole polls.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Habits {
+pub(super) struct ConsumerBehavior {
     /// Identifies the fetch whose record was released last.
     released: Option<Lock>,
     /// Identifies the fetch whose record was accepted last.
     accepted: Option<Lock>,
-    /// A consumer has released a record, and gone on to accept another one of the same fetch. This ends when one releases
-    /// new records without accepting any, because its whole poll may have failed.
+    /// Whether consumers seem to succeed or fail for each record separately. It is set when one releases a record and
+    /// then accepts another of the same fetch. It is cleared when one releases new records without accepting any,
+    /// because its whole poll may have failed.
     judges_each_record: bool,
 }
 
-impl Habits {
+impl ConsumerBehavior {
     pub(super) fn observe(&mut self, span: &Span, verdict: Verdict) {
         match verdict {
             Verdict::Release => {
@@ -59,10 +63,10 @@ impl Queue {
         let is_last = span.deliveries.saturating_add(1) >= limit;
         let halvings = if is_last { usize::BITS } else { u32::from(beyond_half) + 1 };
         let is_alone = match span.ending {
-            Ending::Released if span.deliveries < RELEASED_DELIVERIES_MIN => return None,
-            Ending::Released if self.habits.judges_each_record && !is_last => return None,
-            Ending::Released => is_last && !self.habits.judges_each_record,
-            Ending::Unanswered | Ending::Exhausted => true,
+            DeliveryEnd::Released if span.deliveries < RELEASED_DELIVERIES_MIN => return None,
+            DeliveryEnd::Released if self.consumer_behavior.judges_each_record && !is_last => return None,
+            DeliveryEnd::Released => is_last && !self.consumer_behavior.judges_each_record,
+            DeliveryEnd::Unanswered | DeliveryEnd::Exhausted => true,
         };
         Some(Suspicion { halvings, is_alone })
     }

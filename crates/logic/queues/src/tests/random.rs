@@ -74,7 +74,8 @@ impl Run {
         }
     }
 
-    /// For a record that comes apart: the deliveries that it has left, and whether it has the response to itself.
+    /// If a record must be delivered apart from others: the deliveries that it has left, and whether it must be alone
+    /// in the response.
     fn apart(&self, ended: u16, is_released: bool) -> Option<(u16, bool)> {
         let left = self.config.delivery_limit.saturating_sub(ended).max(1);
         let is_excused = is_released && (ended == 1 || self.judges_each_record && left > 1);
@@ -105,10 +106,12 @@ impl Run {
             Vec::from_iter(grant.deliveries.iter().flat_map(|it| it.offsets.clone().map(|offset| (offset, it.count))));
         let limit = if demand.mode == AcquireMode::RecordLimit { demand.records_max } else { usize::MAX };
         assert!(got.len() <= limit.min(demand.allowance));
-        let (mut left, mut is_skipping) = (got.iter(), false);
+        let mut left = got.iter();
+        let mut is_skipping = false;
         let mut first_apart = None;
         for offset in start..end {
-            let (index, exists) = (offset as usize, batches.iter().any(|batch| batch.contains(&offset)));
+            let index = offset as usize;
+            let exists = batches.iter().any(|batch| batch.contains(&offset));
             is_skipping &= !exists;
             let (ended, apart) = match self.records.get(index) {
                 Some(&Record::Available { ended, is_released }) => (ended, self.apart(ended, is_released)),
@@ -125,7 +128,8 @@ impl Run {
                 self.records.push(Record::Finished);
                 free -= usize::from(exists);
             }
-            (self.records[index], is_skipping) = (Record::Finished, !exists);
+            self.records[index] = Record::Finished;
+            is_skipping = !exists;
             if exists {
                 assert_eq!((left.next(), grant.is_alone()), (Some(&(offset, ended + 1)), is_alone));
                 assert_eq!(*first_apart.get_or_insert(apart), apart);
@@ -211,7 +215,8 @@ impl Run {
 fn run(seeds: Range<u64>, injected: ShareFaults) {
     for seed in seeds {
         println!("seed {seed}");
-        let (random, queue) = (SmallRng::seed_from_u64(seed), Queue::new(&Progress::default(), CONFIG, injected));
+        let random = SmallRng::seed_from_u64(seed);
+        let queue = Queue::new(&Progress::default(), CONFIG, injected);
         let mut run = Run {
             random,
             queue,

@@ -10,7 +10,7 @@ const POLL_RECORDS: usize = 500;
 
 struct Backlog {
     partitions: usize,
-    /// In each partition. Each job has a batch of its own.
+    /// The number of jobs in each partition. Each job has a batch of its own.
     jobs: i64,
     delivery_limit: u16,
 }
@@ -22,7 +22,8 @@ struct Job {
 }
 
 impl Backlog {
-    /// `work` returns the verdicts for a poll, or none for a crash. Returns the numbers of polls and of jobs given up.
+    /// Polls until all jobs are finished, and returns the numbers of polls and of jobs given up. `work` returns the
+    /// verdicts for one poll, or none to simulate a crash.
     fn drain(&self, work: impl Fn(&[Job]) -> Vec<Verdict>) -> (usize, usize) {
         let config = ShareConfig { delivery_limit: self.delivery_limit, locks_max: 2_000, ..CONFIG };
         let mut queues = vec![Queue::new(&Progress::default(), config, Default::default()); self.partitions];

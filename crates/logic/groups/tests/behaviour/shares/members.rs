@@ -47,9 +47,11 @@ fn assignments_are_even_and_few_partitions_move() {
                     if beat.assignment.is_some() {
                         assert!(round < 2, "a new coordinator changes nothing");
                         let lost = owned.iter().filter(|it| !assigned(&beat).contains(it)).count();
-                        // A second partition that is shared comes and goes with the number of members.
+                        // Where partitions are shared, only losing all counts as a move: a second partition comes and
+                        // goes with the number of members.
                         moved += if is_shared { usize::from(lost > 0 && lost == owned.len()) } else { lost };
-                        (*member_epoch, *owned) = (beat.member_epoch, assigned(&beat));
+                        *member_epoch = beat.member_epoch;
+                        *owned = assigned(&beat);
                     }
                 }
                 if round == 1 {

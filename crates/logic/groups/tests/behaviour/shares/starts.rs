@@ -1,4 +1,5 @@
-//! A group that begins at the end gets a partition only together with its start.
+//! Tests that a share group which begins at the end of a log is assigned a partition only once its start offset is
+//! stored.
 
 use groups::{ShareBeat, ShareHeartbeat};
 use model::LeaderEpoch;

@@ -9,23 +9,23 @@ use std::cmp::Reverse;
 
 use model::{BrokerId, TopicId};
 
-use crate::image::{Broker, Shares};
+use crate::image::{Broker, CountsByBroker};
 
 pub(super) struct Ring<'a> {
     /// Those that take turns come first.
     brokers: Vec<&'a Broker>,
     turns: usize,
     start: usize,
-    totals: &'a Shares,
+    totals: &'a CountsByBroker,
 }
 
 impl<'a> Ring<'a> {
     /// There must be a broker. `of_topic` counts the partitions that the topic has already.
     pub(super) fn new(
         brokers: impl Iterator<Item = &'a Broker>,
-        totals: &'a Shares,
+        totals: &'a CountsByBroker,
         topic_id: TopicId,
-        of_topic: &Shares,
+        of_topic: &CountsByBroker,
     ) -> Ring<'a> {
         let (live, away): (Vec<_>, Vec<_>) = brokers.partition(|broker| broker.is_live());
         let turns = if live.is_empty() { away.len() } else { live.len() };

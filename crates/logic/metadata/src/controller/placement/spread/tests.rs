@@ -14,7 +14,7 @@ use crate::image::{Image, ShardMap};
 struct Cluster(Image);
 
 impl Cluster {
-    /// Brokers 1, 2, ... with these numbers of shards.
+    /// Creates a cluster of the brokers 1, 2, ... with these numbers of shards.
     fn new(shards: &[u32]) -> Cluster {
         let level = SetFeature { name: level::FEATURE.to_owned(), level: level::NEWEST as _ };
         let mut cluster = Cluster(after(&image_of(shards.len() as i32), vec![Change::new(Action::SetFeature(level))]));
@@ -51,7 +51,8 @@ impl Cluster {
         }
     }
 
-    /// The fewest and the most on any shard, of the first `places` replicas of all partitions.
+    /// The fewest and the most replicas on any shard. Only the first `places` replicas of each partition count, so 1
+    /// counts the leaders.
     fn range(&self, places: usize) -> [usize; 2] {
         let counts = Vec::from_iter(self.0.brokers().values().flat_map(|broker| {
             let mut counts = vec![0; broker.shards as usize];
