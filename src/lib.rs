@@ -9,6 +9,7 @@
 //! ```
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+#![expect(unsafe_code, reason = "calls libc to inspect the host and to set the umask")]
 
 pub mod cli;
 mod disks;

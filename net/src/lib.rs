@@ -3,6 +3,7 @@
 //! *Which core*: any executor. *Not here*: Kafka's messages, partitions, disks. This crate does not use `storage`.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+#![expect(unsafe_code, reason = "calls libc for sockets")]
 
 pub mod dns;
 pub mod frame;

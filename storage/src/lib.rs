@@ -6,6 +6,7 @@
 //! *Not here*: the format of batches (`records`), sockets, API keys, replicas, shards, raft. This crate does not use `net`.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+#![expect(unsafe_code, reason = "calls libc for flushes, locks and ioctls")]
 
 pub mod append_file;
 pub mod checkpoints;

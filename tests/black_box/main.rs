@@ -10,6 +10,8 @@
 //!
 //! docs/internals/testing.md lists the environment variables, and the reasons for `#[ignore]` that the gate knows.
 
+#![expect(unsafe_code, reason = "calls libc to inject faults and to set up devices")]
+
 mod check;
 mod clients;
 mod cluster;

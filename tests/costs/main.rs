@@ -4,6 +4,8 @@
 //! `one_shard` runs a real broker, whose allocations, copies and system calls `counters` counts. `many_shards` runs the
 //! requests of `clients` in a simulated `cluster`, which counts what happens between cores, brokers and drives.
 
+#![expect(unsafe_code, reason = "replaces the allocator and functions of libc, to count their calls")]
+
 mod clients;
 mod cluster;
 mod counters;

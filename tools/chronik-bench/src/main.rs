@@ -18,6 +18,8 @@
 //!   mechanism.
 //! * If one run cannot be made, the sweep ends, and the files show the earlier runs.
 
+#![expect(unsafe_code, reason = "calls librdkafka's C interface")]
+
 mod audit;
 mod bottleneck;
 mod client;

@@ -7,6 +7,8 @@
 //! Invariants: files are opened only for reading; no file content causes a panic.
 //! Not here: repair. Damaged data is restored from a replica.
 
+#![expect(unsafe_code, reason = "maps files into memory")]
+
 mod companions;
 mod decode;
 mod dump;

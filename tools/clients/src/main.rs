@@ -7,6 +7,8 @@
 //!   is written into the table.
 //! Why the gate runs only a few of these tests: running all suites takes half an hour.
 
+#![expect(unsafe_code, reason = "enters a new network namespace")]
+
 mod checks;
 mod compare;
 mod connect;

@@ -7,6 +7,8 @@
 //! Invariants: every wait has a time limit; no process outlives the one that started it.
 //! Not here: the broker's own crates, and librdkafka.
 
+#![expect(unsafe_code, reason = "runs code in child processes between fork and exec")]
+
 pub mod broker;
 pub mod cgroup;
 pub mod cluster;

@@ -5,6 +5,8 @@
 //!   shows them.
 //! Not here: the load generator (chronik-bench).
 
+#![expect(unsafe_code, reason = "calls libc and librdkafka directly")]
+
 mod chronik_bench;
 mod clusters;
 mod counts;

@@ -3,6 +3,8 @@
 //!
 //! Invariants: this package builds in seconds and without C libraries, as xtask must.
 
+#![expect(unsafe_code, reason = "installs a seccomp filter, and probes io_uring")]
+
 pub mod build;
 pub mod command;
 pub mod install;

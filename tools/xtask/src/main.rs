@@ -5,6 +5,8 @@
 //! Not here: anything that the broker needs. The product depends on nothing in this package.
 //! Why this package must build in seconds and without C libraries: it installs the prerequisites of everything else.
 
+#![expect(unsafe_code, reason = "calls libc for resource usage, limits and mounts")]
+
 mod check;
 mod ci;
 mod kernels;

@@ -5,6 +5,8 @@
 //! contains a key or a token.
 //! *Not here*: the broker's SASL messages, and the rules that turn a principal into a user (`auth`).
 
+#![expect(unsafe_code, reason = "calls the C library GSSAPI")]
+
 mod acceptor;
 mod error;
 mod gss;

@@ -18,6 +18,7 @@
 //! interrupts every core that runs a thread of the process (membarrier(2)).
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
+#![expect(unsafe_code, reason = "lends buffers to the kernel, and maps memory")]
 
 mod activity;
 mod alarm;

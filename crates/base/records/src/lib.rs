@@ -16,6 +16,7 @@
 //! All varints are zig-zag. Source: <https://kafka.apache.org/documentation/#record>
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+#![cfg_attr(target_arch = "x86_64", expect(unsafe_code, reason = "the checksum uses SIMD intrinsics"))]
 
 pub mod batch;
 pub mod checksum;

@@ -7,6 +7,7 @@
 //! *Why*: the same code runs in production and in the simulator, where one seed replays a whole cluster on one thread.
 
 #![allow(clippy::disallowed_methods, reason = "this is the interface to the real system")]
+#![expect(unsafe_code, reason = "calls libc for signals and thread priorities")]
 
 mod backoff;
 mod cgroup;

@@ -6,6 +6,8 @@
 //! *Not here*: the HTTP side (`admin`). *Why not a metrics crate*: a registry that looks up labels by hash costs more
 //! than the operations that it counts.
 
+#![expect(unsafe_code, reason = "calls libc for CPU clocks and system constants")]
+
 mod directory;
 mod followers;
 mod groups;

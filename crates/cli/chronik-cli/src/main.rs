@@ -5,6 +5,8 @@
 //! *Invariants*: the commands for daily work use only Kafka's APIs, so they work against Apache Kafka too. What a command
 //! destroys is what its preview has shown.
 
+#![expect(unsafe_code, reason = "sets up signals and child processes")]
+
 mod acl;
 mod broker;
 mod bug_report;

@@ -1,6 +1,7 @@
 //! Measures the memory per group and the load time of a partition with many groups.
 
 #![allow(clippy::unwrap_used, reason = "a test may")]
+#![expect(unsafe_code, reason = "has an allocator that counts bytes")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -33,16 +34,18 @@ struct Counting;
 
 static ALLOCATED: AtomicUsize = AtomicUsize::new(0);
 
-/// Safety: every call is forwarded to the system allocator.
+// SAFETY: every call is forwarded to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // Allocators keep a few bytes for themselves, and round up.
         ALLOCATED.fetch_add(rounded(layout), Ordering::Relaxed);
+        // SAFETY: the caller keeps the contract of `alloc`, which is the same for `System`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         ALLOCATED.fetch_sub(rounded(layout), Ordering::Relaxed);
+        // SAFETY: `alloc` got this pointer from `System`, with this layout.
         unsafe { System.dealloc(pointer, layout) }
     }
 }

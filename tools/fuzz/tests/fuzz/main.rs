@@ -9,6 +9,8 @@
 //! Why not coverage-guided: that needs a nightly compiler. The inputs get their structure from slightly mutated valid
 //! samples.
 
+#![expect(unsafe_code, reason = "has an allocator that counts bytes")]
+
 mod logins;
 mod memory;
 mod mutate;
