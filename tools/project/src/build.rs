@@ -57,8 +57,13 @@ impl Binary {
 }
 
 /// A cargo command in the profile of `cargo test`, which all steps of the gate share.
+///
+/// The command compiles the workspace's crates through `.cargo/rustc`, which leaves unit tests unoptimised. Cargo keeps
+/// separate artifacts for each wrapper, so a task that used this profile without this function would build them again.
 pub fn test_cargo(subcommand: &str) -> Command {
-    debug_cargo(subcommand, "test")
+    let mut cargo = debug_cargo(subcommand, "test");
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", workspace::root().join(".cargo/rustc"));
+    cargo
 }
 
 /// A cargo command in the profile `dev` or `test`. They share their dependencies.
