@@ -18,7 +18,7 @@ fn a_new_broker_gets_the_metadata_from_a_folder_also_in_an_aged_cluster() {
 }
 
 #[test]
-#[ignore = "takes SeaweedFS: cargo xtask members"]
+#[ignore = "needs SeaweedFS"]
 fn a_new_broker_gets_the_metadata_from_s3() {
     let store = Store::seaweedfs();
     let options = store.log_in(archiving(&store.url()), SECRET);
