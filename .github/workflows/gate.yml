@@ -19,8 +19,10 @@ jobs:
     container:
       # The gate installs Debian's packages. The compiler is pinned, because a new lint of clippy fails the gate.
       image: rust:1.95-bookworm
-      # The tests use io_uring, mounts, cgroups and network namespaces.
-      options: --privileged --init --ulimit memlock=-1
+      # The gate fails if it must skip a test, and the tests use io_uring, mounts, network namespaces, cgroups and IPv6.
+      # In a cgroup namespace of its own, the container could not limit the memory of a new cgroup.
+      options: >-
+        --privileged --init --ulimit memlock=-1 --cgroupns=host --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v5
         with:
@@ -30,7 +32,7 @@ jobs:
         with:
           go-version: stable
           cache: false
-      # Without it, the gate skips cargo-deny, actionlint and SeaweedFS.
+      # The gate installs cargo-deny, actionlint and SeaweedFS with micromamba.
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

@@ -46,8 +46,8 @@ enum Task {
     #[command(hide = true)]
     Step {
         step: ci::Step,
-        #[arg(long)]
-        failed: bool,
+        #[command(flatten)]
+        mode: ci::Mode,
     },
     /// Checks the house rules that no compiler checks: pure crates, file headers, allow-lists.
     Tidy,
@@ -106,7 +106,7 @@ fn main() -> std::process::ExitCode {
     let outcome = match Arguments::parse().task {
         Task::Check => check::run(),
         Task::Ci(options) => ci::run(&options),
-        Task::Step { step, failed } => ci::run_step(step, failed),
+        Task::Step { step, mode } => ci::run_step(step, mode),
         Task::Tidy => tidy::run(),
         Task::Schemas => schemas::run(),
         Task::Tools => install::all(),

@@ -52,6 +52,11 @@ impl Need {
         reason.strip_prefix("needs ")?.split(", ").map(named).collect()
     }
 
+    /// The name by which the reason of an ignored test lists this need.
+    pub(super) fn name(self) -> &'static str {
+        NAMES.iter().find(|(_, need)| *need == self).expect("every need has a name").0
+    }
+
     /// Tries to use the privilege or feature.
     pub(super) fn probe(self) -> Result<()> {
         match self {
@@ -75,7 +80,7 @@ impl Need {
 }
 
 /// Removes the tests whose needs are met from `skips`, and returns their names. For the others that list needs, adds
-/// the probe's error to the reason.
+/// every unmet need to `missing`, and the error of its probe to the reason.
 pub(super) fn take_possible(skips: &mut Vec<Skip>, probe: impl Fn(Need) -> Result<()>) -> Vec<String> {
     let mut errors: BTreeMap<Need, Option<String>> = BTreeMap::new();
     let mut error_of = |need| {
@@ -84,9 +89,13 @@ pub(super) fn take_possible(skips: &mut Vec<Skip>, probe: impl Fn(Need) -> Resul
     };
     let is_possible = |skip: &mut Skip| {
         let Some(needs) = Need::listed_in(&skip.reason) else { return false };
-        let Some(error) = needs.into_iter().find_map(&mut error_of) else { return true };
-        skip.reason = format!("{} ({error})", skip.reason);
-        false
+        for need in needs {
+            if let Some(error) = error_of(need) {
+                skip.reason += &format!(" ({error})");
+                skip.missing.push(need.name().to_owned());
+            }
+        }
+        skip.missing.is_empty()
     };
     skips.extract_if(.., is_possible).map(|skip| skip.test).collect()
 }
@@ -132,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_test_runs_only_if_all_its_needs_are_met() {
-        let skip = |test: &str, reason: &str| Skip { test: test.into(), reason: reason.into() };
+        let skip = |test: &str, reason: &str| Skip { test: test.into(), reason: reason.into(), missing: Vec::new() };
         let long = skip("c", "takes minutes: cargo xtask outages");
         let mut skips = vec![skip("a", "needs mounts"), skip("b", "needs mounts, FUSE"), long.clone()];
         let possible = take_possible(&mut skips, |need| {
@@ -140,6 +149,14 @@ mod tests {
             Ok(())
         });
         assert_eq!(possible, ["a"]);
-        assert_eq!(skips, [skip("b", "needs mounts, FUSE (no device)"), long]);
+        let without_fuse = Skip { missing: vec!["FUSE".into()], ..skip("b", "needs mounts, FUSE (no device)") };
+        assert_eq!(skips, [without_fuse, long]);
+    }
+
+    #[test]
+    fn a_skip_names_every_unmet_need() {
+        let mut skips = vec![Skip { test: "a".into(), reason: "needs io_uring, FUSE".into(), missing: Vec::new() }];
+        take_possible(&mut skips, |_| anyhow::bail!("refused"));
+        assert_eq!(skips[0].missing, ["io_uring", "FUSE"]);
     }
 }

@@ -47,7 +47,7 @@ pub(crate) fn conclude(done: &[Outcome], wall: Duration, advice: &str) -> Result
     println!();
     show_top("slow", |time| time.wall);
     show_top("busy", |time| time.cpu);
-    for Skip { test, reason } in done.iter().flat_map(|outcome| &outcome.tally.skips) {
+    for Skip { test, reason, .. } in done.iter().flat_map(|outcome| &outcome.tally.skips) {
         println!("skipped {test}: {reason}");
     }
     for Outcome { step, tally, error, .. } in done {

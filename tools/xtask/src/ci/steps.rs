@@ -25,7 +25,7 @@ pub(crate) enum Step {
     Tools,
     /// Check the licenses and sources of the dependencies, by deny.toml.
     Deny,
-    /// Check the types of the status page's script and of the benchmarks' clients, and lint them and the workflows.
+    /// Lint all source code that is not Rust, and check its types. Lint the Ansible role and the workflows.
     Scripts,
     /// Build the programs and the black-box tests.
     Build,
@@ -119,7 +119,7 @@ fn run_deny(tally: &mut Tally) -> Result<()> {
     const PROGRAM: &str = "cargo-deny";
     // It is never compiled, because that takes minutes.
     if !install::conda::can_provide(PROGRAM) {
-        tally.skips.push(Skip { test: "cargo deny".to_owned(), reason: format!("needs {PROGRAM} or micromamba") });
+        tally.skips.push(Skip::for_lack_of(&format!("{PROGRAM} or micromamba"), "cargo deny"));
         return Ok(());
     }
     let mut deny = cargo(["deny", "--workspace", "--locked", "check", "licenses", "bans", "sources"]);
@@ -129,8 +129,9 @@ fn run_deny(tally: &mut Tally) -> Result<()> {
 fn run_librdkafka(tally: &mut Tally) -> Result<()> {
     // The tests use fixed ports.
     if let Err(error) = needs::probe_private_loopback() {
-        let reason = format!("needs a network namespace ({error:#})");
-        tally.skips.push(Skip { test: "librdkafka's quick tests".to_owned(), reason });
+        let mut skip = Skip::for_lack_of("a network namespace", "librdkafka's quick tests");
+        skip.reason += &format!(" ({error:#})");
+        tally.skips.push(skip);
         return Ok(());
     }
     // The programs of an earlier build must not pass for those of a build that has failed.

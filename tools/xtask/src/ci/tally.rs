@@ -11,10 +11,20 @@ use super::timed::Time;
 
 const PANIC_LINES_MAX: usize = 6;
 
+/// A test, or a part of a step, that did not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Skip {
     pub test: String,
     pub reason: String,
+    /// The names of what the test needs and this machine lacks. Empty if the test is left to another command.
+    pub missing: Vec<String>,
+}
+
+impl Skip {
+    /// The skip of a test that cannot run because this machine lacks `need`.
+    pub(super) fn for_lack_of(need: &str, test: &str) -> Skip {
+        Skip { test: test.to_owned(), reason: format!("needs {need}"), missing: vec![need.to_owned()] }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +77,7 @@ impl fmt::Display for Tally {
 
 fn skip(line: &str) -> Option<Skip> {
     let (test, reason) = line.strip_prefix("test ")?.split_once(" ... ignored, ")?;
-    Some(Skip { test: test.to_owned(), reason: reason.to_owned() })
+    Some(Skip { test: test.to_owned(), reason: reason.to_owned(), missing: Vec::new() })
 }
 
 /// The beginning of each panic's message.
@@ -95,7 +105,7 @@ mod tests {
         ];
         let tally = Tally::read(&lines).expect("it is complete");
         assert_eq!(tally.to_string(), "13 passed, 2 failed, 1 skipped");
-        assert_eq!(tally.skips, [Skip { test: "a::b".into(), reason: "needs mounts".into() }]);
+        assert_eq!(tally.skips, [Skip { test: "a::b".into(), reason: "needs mounts".into(), missing: Vec::new() }]);
     }
 
     #[test]
