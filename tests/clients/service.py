@@ -1,6 +1,7 @@
 """kafka-python's tests import this module from beside them, but its source package leaves it out.
 
-It is also a plugin of pytest: a test that would start a broker gets the listener of ours with the protocol that it asks for."""
+It is also a plugin of pytest: a test that would start a broker gets the listener of ours with the protocol that
+it asks for."""
 import os
 
 

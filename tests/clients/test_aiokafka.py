@@ -1,4 +1,6 @@
-"""What applications do with aiokafka: produce with every codec, share a group's work, go on after a commit, administer."""
+"""What applications do with aiokafka.
+
+They produce with every codec, share a group's work, go on after a commit, and administer the cluster."""
 import asyncio
 import functools
 import os
@@ -14,7 +16,8 @@ from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 
 SERVERS = {"bootstrap_servers": os.environ["BOOTSTRAP"]}
 if os.environ["PROTOCOL"] == "SASL_SSL":
-    SERVERS |= {"security_protocol": "SASL_SSL", "ssl_context": ssl.create_default_context(cafile=os.environ["CA_FILE"]),
+    SERVERS |= {"security_protocol": "SASL_SSL",
+                "ssl_context": ssl.create_default_context(cafile=os.environ["CA_FILE"]),
                 "sasl_mechanism": "SCRAM-SHA-256", "sasl_plain_username": os.environ["SASL_USER"],
                 "sasl_plain_password": os.environ["SASL_PASSWORD"]}
 PARTITIONS = 6
@@ -152,14 +155,16 @@ async def test_only_a_committed_transaction_has_records_and_offsets():
     async with fresh_topic() as (_, topic):
         group, partition = f"workers-{topic}", TopicPartition(topic, 0)
         async with AIOKafkaProducer(**SERVERS, transactional_id=topic) as producer:
-            for value, offset, end in [(b"committed", 1, producer.commit_transaction), (b"aborted", 2, producer.abort_transaction)]:
+            for value, offset, end in [(b"committed", 1, producer.commit_transaction),
+                                       (b"aborted", 2, producer.abort_transaction)]:
                 await producer.begin_transaction()
                 await producer.send_and_wait(topic, value, partition=0)
                 await producer.send_offsets_to_transaction({partition: offset}, group)
                 await end()
             async with producer.transaction():
                 await producer.send_and_wait(topic, b"last", partition=0)
-        async with AIOKafkaConsumer(**SERVERS, group_id=group, enable_auto_commit=False, isolation_level="read_committed") as reader:
+        async with AIOKafkaConsumer(**SERVERS, group_id=group, enable_auto_commit=False,
+                                    isolation_level="read_committed") as reader:
             reader.assign([partition])
             reader.seek(partition, 0)
             assert await poll_until([reader], lambda values: "last" in values) == ["committed", "last"]

@@ -1,4 +1,6 @@
-"""What applications do with confluent-kafka: produce with every codec, share a group's work, go on after a commit, administer."""
+"""What applications do with confluent-kafka.
+
+They produce with every codec, share a group's work, go on after a commit, and administer the cluster."""
 import os
 import time
 import uuid

@@ -53,7 +53,7 @@ def kafka_python():
                              consumer_timeout_ms=30000)
     consumer.assign([TopicPartition(topic, 0)])
     consumer.seek_to_beginning()
-    return offsets, [int(record.value) for record, _ in zip(consumer, range(RECORDS))]
+    return offsets, [int(record.value) for record, _ in zip(consumer, range(RECORDS), strict=False)]
 
 
 offsets, values = confluent() if client == "confluent" else kafka_python()

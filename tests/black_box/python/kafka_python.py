@@ -18,7 +18,8 @@ admin.create_topics([NewTopic(topic, num_partitions=2, replication_factor=1)])
 
 for codec in CODECS:
     producer = KafkaProducer(bootstrap_servers=bootstrap, acks="all", compression_type=codec, linger_ms=5)
-    sent = [producer.send(topic, key=b"k", value=b"%d" % n, headers=[("n", b"%d" % n)], partition=1, timestamp_ms=1690000000000 + n)
+    sent = [producer.send(topic, key=b"k", value=b"%d" % n, headers=[("n", b"%d" % n)], partition=1,
+                          timestamp_ms=1690000000000 + n)
             for n in range(1000)]
     offsets = [future.get(timeout=30).offset for future in sent]
     check(offsets == list(range(offsets[0], offsets[0] + 1000)), "offsets are not in order")

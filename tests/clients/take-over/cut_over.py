@@ -22,7 +22,8 @@ def write(producer):
     """Writes a record to each partition, and returns the times of the acknowledgements."""
     times = []
     for partition in range(int(partitions)):
-        producer.produce(topic, "record", partition=partition, on_delivery=lambda error, _: error or times.append(time.monotonic()))
+        producer.produce(topic, "record", partition=partition,
+                         on_delivery=lambda error, _: error or times.append(time.monotonic()))
     while len(producer):
         producer.poll(PAUSE)
     assert len(times) == int(partitions), f"only {len(times)} records were acknowledged"

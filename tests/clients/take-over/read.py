@@ -1,11 +1,14 @@
-"""Prints committed records from the start of a topic. Arguments: the client, the brokers, the topic, the group, a count."""
+"""Prints committed records from the start of a topic.
+
+Arguments: the client, the brokers, the topic, the group, a count."""
 import asyncio
 import itertools
 import sys
 
 client, brokers, topic, group, count = sys.argv[1:]
 count = int(count)
-SETTINGS = dict(bootstrap_servers=brokers.split(","), group_id=group, auto_offset_reset="earliest", isolation_level="read_committed")
+SETTINGS = dict(bootstrap_servers=brokers.split(","), group_id=group, auto_offset_reset="earliest",
+                isolation_level="read_committed")
 
 
 def report(partition, offset, value):
@@ -25,7 +28,8 @@ def read_with_confluent_kafka():
         assert not record.error(), record.error()
         report(record.partition(), record.offset(), record.value())
         last[record.partition()] = record.offset()
-    consumer.commit(offsets=[TopicPartition(topic, index, offset + 1) for index, offset in last.items()], asynchronous=False)
+    offsets = [TopicPartition(topic, index, offset + 1) for index, offset in last.items()]
+    consumer.commit(offsets=offsets, asynchronous=False)
     consumer.close()
 
 

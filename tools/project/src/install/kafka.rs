@@ -2,6 +2,7 @@
 //!
 //! Invariants: if the pom has changed since the jars were downloaded, the folder is emptied and filled again.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
@@ -14,6 +15,7 @@ use crate::command::{command, exists, quietly};
 use crate::workspace;
 
 const POM: &str = "tests/kafka-tools/pom.xml";
+/// The Java clients that put load on brokers in measurements and comparisons.
 const LOADS: [&str; 3] = [
     "tools/measure/src/rows/transactions/Loads.java",
     "tools/measure/src/rows/queues/Workers.java",
@@ -91,21 +93,25 @@ pub fn java(flags: &[&str], first: &str) -> Result<Command> {
     Ok(java)
 }
 
-/// The folder that [`compile_loads`] fills.
+/// The folder with the classes of the Java clients that [`compile_loads`] compiles.
 pub fn loads() -> PathBuf {
     workspace::target().join("java-loads")
 }
 
-/// Compiles the Java clients of the measurements, and returns the folder with their classes. A warning of the
-/// compiler's lints is an error.
+/// Compiles the Java clients of the measurements, and returns the folder with their classes.
 pub fn compile_loads() -> Result<PathBuf> {
+    let classes = workspace::empty_folder(loads())?;
+    compile(LOADS, &classes)?;
+    Ok(classes)
+}
+
+/// Compiles Java files against Kafka's jars, into the folder `classes`. A warning of the compiler's lints is an error.
+pub fn compile(sources: impl IntoIterator<Item: AsRef<OsStr>>, classes: &Path) -> Result<()> {
     super::ensure_packages(super::Need::Clients)?;
     install()?;
-    let classes = workspace::empty_folder(loads())?;
     // Two lints are off because they are about the manifests and annotations of the jars.
     let mut compiler = command("javac", ["-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d"]);
-    quietly(compiler.arg(&classes).arg("-cp").arg(jars().join("*")).args(LOADS))?;
-    Ok(classes)
+    quietly(compiler.arg(classes).arg("-cp").arg(jars().join("*")).args(sources))
 }
 
 /// The command for one of Kafka's tools, with the JVM flags of `kafka-run-class.sh`. `class` is relative to

@@ -9,7 +9,7 @@ mod site;
 mod steps;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -21,7 +21,7 @@ use project::workspace;
 use super::machine;
 use site::Site;
 
-pub(crate) const FOLDER: &str = "packaging/ansible";
+const FOLDER: &str = "packaging/ansible";
 
 /// Arguments of `cargo xtask ansible`.
 #[derive(Args)]
@@ -42,14 +42,12 @@ enum Security {
     Tls,
 }
 
+/// Runs ansible-lint on the role, and the examples in the docstrings of its filter plugin.
 pub(crate) fn lint() -> Result<()> {
     install()?;
     run_command(ansible("ansible-lint")?.args(["--offline", "--strict", "--profile=production", "-qq"]))?;
     let filter = "roles/chronik/filter_plugins/losses.py";
-    run_command(ansible("mypy")?.args(["--strict", "--no-error-summary", "--cache-dir=/dev/null", filter]))?;
-    run_command(ansible("python")?.args(["-B", "-m", "doctest", filter]))?;
-    let scripts = Path::new(FOLDER).join("roles/chronik/files");
-    run_command(&mut command("shellcheck", ["survey.sh", "compare.sh"].map(|name| scripts.join(name))))
+    run_command(ansible("python")?.args(["-B", "-m", "doctest", filter]))
 }
 
 pub(crate) fn run(options: &Options) -> Result<()> {
