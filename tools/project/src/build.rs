@@ -20,8 +20,8 @@ pub const SERVER: Binary = Binary { name: "chronik-server", variable: "CHRONIK_T
 pub const BENCH: Binary = Binary { name: "chronik-bench", variable: "CHRONIK_TEST_BENCH" };
 pub const COMMAND: Binary = Binary { name: "chronik", variable: "CHRONIK_TEST_COMMAND" };
 
-/// The environment of the gate's Go commands. On a new machine Go first compiles its standard library, which takes far
-/// longer than any program runs. With the same flags everywhere, it does so once.
+/// Environment variables that make Go compile quickly, without optimisation. On a new machine Go first compiles its
+/// standard library, once for each set of flags. So all Go commands of the gate must use these variables.
 pub const QUICK_GO: [(&str, &str); 3] =
     [("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'"), ("CGO_ENABLED", "0"), ("GOGC", "800")];
 
@@ -48,7 +48,8 @@ impl Binary {
         self.prebuilt().unwrap_or_else(|| workspace::optimised_binary(self.name))
     }
 
-    /// Only its folder tells the profile of a prebuilt program.
+    /// Whether a prebuilt program is to be used, and lies in a folder that is not named `dist`. The folder is the only
+    /// evidence of the profile in which the program was built.
     pub fn is_prebuilt_outside_dist(self) -> bool {
         self.prebuilt().is_some_and(|path| {
             !workspace::root().join(path).canonicalize().is_ok_and(|file| file.with_file_name("").ends_with(DIST))
@@ -82,6 +83,7 @@ pub fn as_for_tests(name: &str) -> Result<PathBuf> {
     Ok(workspace::debug_binary(name))
 }
 
+/// Makes `dist` the optimised profile of this process, as it must be for figures that are stored.
 /// Fails if this process has already built or looked up a program in another profile.
 pub fn choose_dist() -> Result<()> {
     let chosen = *PROFILE.get_or_init(|| DIST);

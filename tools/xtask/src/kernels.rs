@@ -1,8 +1,9 @@
 //! Runs the broker on other kernels and on ARM: each case boots one of Debian's kernels under QEMU.
 //!
 //! Owns: the table of cases, and the report. A failed check does not stop the other checks or cases.
-//! Not here: power cuts (`powercut`), and measurements. An emulated machine has true counts, but no true times.
-//! Why not user-mode Linux, as for power cuts: it has one processor, one kernel release and the host's instructions.
+//! Not here: power cuts (`powercut`), and measurements. Times on an emulated machine say nothing about speed.
+//! Why QEMU, and not user-mode Linux as for power cuts: user-mode Linux has one processor, one kernel release and
+//!   only the host's instruction set.
 
 mod arch;
 mod checks;
@@ -19,7 +20,7 @@ use project::install::{Need, ensure_packages};
 use project::{build, workspace};
 
 use arch::Arch;
-use checks::{Check, Trial};
+use checks::{Check, Fixture};
 use debian::Kernel;
 use machine::{Hardware, Machine};
 
@@ -35,54 +36,55 @@ pub(crate) struct Options {
     /// Use this chronik-bench instead of building one.
     #[arg(long, value_name = "FILE")]
     bench: Option<PathBuf>,
-    /// The port on loopback that is forwarded to the broker.
+    /// The port on the host's loopback interface that is forwarded to the broker in the guest.
     #[arg(long, default_value_t = 22092)]
     port: u16,
 }
 
+/// A kernel and the emulated hardware that it boots on, and what is checked there.
 struct Case {
     name: &'static str,
     kernel: Kernel,
     hardware: Hardware,
-    /// They follow [`checks::EVERYWHERE`].
+    /// The checks of this case alone. They run after [`checks::IN_EVERY_CASE`].
     checks: &'static [Check],
 }
 
 const LINUX_6_1: Kernel = Kernel { arch: Arch::X86_64, suite: "bookworm", series: "6.1" };
 const LINUX_6_12: Kernel = Kernel { suite: "trixie", series: "6.12", ..LINUX_6_1 };
-const SMALL: Hardware = Hardware { processors: 2, threads_per_core: 1, nodes: 1, isolated: None };
+const TWO_PROCESSORS: Hardware = Hardware { processors: 2, threads_per_core: 1, nodes: 1, isolated: None };
 
 const CASES: [Case; 6] = [
     Case {
         name: "5.10",
         kernel: Kernel { suite: "bullseye", series: "5.10", ..LINUX_6_1 },
-        hardware: SMALL,
-        checks: &[checks::EPOLL, checks::REFUSAL],
+        hardware: TWO_PROCESSORS,
+        checks: &[checks::EPOLL, checks::REFUSES_TO_START],
     },
-    Case { name: "6.1", kernel: LINUX_6_1, hardware: SMALL, checks: &[checks::IO_URING] },
+    Case { name: "6.1", kernel: LINUX_6_1, hardware: TWO_PROCESSORS, checks: &[checks::IO_URING] },
     Case {
         name: "6.12",
         kernel: LINUX_6_12,
-        hardware: Hardware { processors: 4, isolated: Some("2-3"), ..SMALL },
-        checks: &[checks::IO_URING, checks::ISOLATION],
+        hardware: Hardware { processors: 4, isolated: Some("2-3"), ..TWO_PROCESSORS },
+        checks: &[checks::IO_URING, checks::WARNS_OF_ISOLATION],
     },
-    // From 6.14 on, the rings themselves count as locked memory.
+    // From Linux 6.14 on, io_uring's rings count against the limit on locked memory.
     Case {
         name: "6.18",
         kernel: Kernel { suite: "trixie-backports", series: "6.18", ..LINUX_6_1 },
-        hardware: SMALL,
-        checks: &[checks::IO_URING, checks::LOCKED_MEMORY],
+        hardware: TWO_PROCESSORS,
+        checks: &[checks::IO_URING, checks::FITS_LOCKED_MEMORY],
     },
     Case {
         name: "numa",
         kernel: LINUX_6_12,
-        hardware: Hardware { processors: 16, threads_per_core: 2, nodes: 2, ..SMALL },
-        checks: &[checks::IO_URING, checks::PLACEMENT],
+        hardware: Hardware { processors: 16, threads_per_core: 2, nodes: 2, ..TWO_PROCESSORS },
+        checks: &[checks::IO_URING, checks::PINS_THREADS],
     },
     Case {
         name: "aarch64",
         kernel: Kernel { arch: Arch::Aarch64, ..LINUX_6_1 },
-        hardware: SMALL,
+        hardware: TWO_PROCESSORS,
         checks: &[checks::IO_URING, checks::INLINE_CRC],
     },
 ];
@@ -101,7 +103,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 impl Case {
-    /// Returns whether all checks have passed.
+    /// Boots the machine and runs the checks. Returns whether all of them have passed.
     fn run(&self, options: &Options) -> Result<bool> {
         let server = self.kernel.arch.server(&options.server)?;
         let bench =
@@ -109,17 +111,17 @@ impl Case {
         let folder = workspace::empty_folder(home().join(self.name))?;
         let machine = Machine::boot(self.kernel, self.hardware, &server, options.port, folder)?;
         println!("{}: {}", self.name, machine.shell("uname -srm")?);
-        let mut trial = Trial::begin(&machine, server, bench)?;
+        let mut fixture = Fixture::begin(&machine, server, bench)?;
         let mut has_passed = true;
-        for (claim, check) in checks::EVERYWHERE.iter().chain(self.checks) {
-            let outcome = check(&mut trial);
+        for (claim, check) in checks::IN_EVERY_CASE.iter().chain(self.checks) {
+            let outcome = check(&mut fixture);
             has_passed &= outcome.is_ok();
             match outcome {
                 Ok(()) => println!("  ok: {claim}"),
                 Err(error) => println!("  FAILED: {claim}: {error:#}"),
             }
         }
-        // The logs would otherwise end with the machine.
+        // Printing the guest's logs copies them into the file `console`, which outlives the machine.
         machine.shell("tail -n 200 /logs/*; dmesg")?;
         Ok(has_passed)
     }

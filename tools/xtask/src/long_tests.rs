@@ -82,13 +82,13 @@ pub(crate) enum LongTest {
         #[arg(long, default_value_t = 6)]
         rounds: u32,
     },
-    /// Takes two sites, 100 ms apart, through a cut, a planned switch and a failover.
+    /// Runs a cluster on two sites that are 100 ms apart, through a cut link, a planned switch of sites and a failover.
     Sites {
         /// Seconds for which the link between the sites is cut.
         #[arg(long, default_value_t = 60)]
         cut: u32,
     },
-    /// Lets four client libraries read from followers through kills and a reassignment.
+    /// Lets four client libraries read from followers while brokers are killed and partitions are reassigned.
     FollowerReads,
     /// Loads tiered topics while brokers are killed and wiped, and the store freezes: nothing is lost or left over.
     Tiering(Tiering),

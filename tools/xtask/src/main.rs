@@ -61,12 +61,13 @@ enum Task {
     Ansible(package::ansible::Options),
     /// Runs the clients' own test suites, and updates the table in docs/reference/compatibility.md.
     Clients(Forwarded),
-    /// Runs the common patterns of applications against Kafka and Chronik, and marks what is twice as bad here.
+    /// Runs the common patterns of applications against Kafka and Chronik, and marks where Chronik needs twice
+    /// the requests, bytes or time.
     Compare(Forwarded),
     /// Kills brokers, Kafka Streams, Flink and Kafka's transactional copier again and again: each input must be in the
     /// output exactly once.
     ExactlyOnce(Forwarded),
-    /// Takes over real Kafka clusters, with kills, applications, logins and an old release.
+    /// Tests `chronik take-over` on real Kafka clusters: with kills, running applications, logins and an old Kafka release.
     TakeOver(Forwarded),
     /// Simulates a broker and its clients on one thread from a seed. The arguments are passed to tools/sim.
     Sim(search::SimOptions),

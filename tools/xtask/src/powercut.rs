@@ -47,7 +47,7 @@ pub(crate) struct Options {
     /// The file system under the broker.
     #[arg(long, value_enum, default_value = "ext4")]
     fs: FileSystem,
-    /// Seconds of load between two cuts. From 12 on, cuts also hit the late write-backs of quiet partitions.
+    /// Seconds of load between two cuts. With 12 or more, a cut can also hit the delayed writes of idle partitions.
     #[arg(long, default_value_t = 3)]
     seconds: u32,
     /// Seed for the moments of the cuts, and for which unflushed writes survive.

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::command::{capture, command, exists, quietly};
 
+/// The purpose for which a group of packages is installed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// To compile the workspace (librdkafka's C sources come inside a crate).
@@ -21,7 +22,7 @@ pub enum Need {
     PowerCut,
     /// To boot other kernels under QEMU.
     Kernels,
-    /// To build for aarch64, and to emulate it.
+    /// To build for aarch64, and to emulate that processor.
     Arm,
     FileSystems,
     /// To install the packages into a fresh system.
@@ -146,6 +147,7 @@ fn is_there(probe: Probe) -> bool {
         Probe::Program(name) => exists(name),
         Probe::File(path) => Path::new(path).exists(),
         Probe::Package(name) => {
+            // dpkg prints one status for each architecture of the package, without a separator.
             capture(&mut command("dpkg-query", ["--show", "--showformat=${db:Status-Status}", name]))
                 .is_ok_and(|status| status.starts_with("installed"))
         }

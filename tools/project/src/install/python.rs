@@ -14,7 +14,7 @@ pub fn environment(name: &str, requirements: &str) -> Result<()> {
     let folder = workspace::target().join(name);
     super::once(&folder, &workspace::read(requirements)?, || {
         quietly(command("python3", ["-m", "venv"]).arg(&folder))?;
-        // Python compiles a module when it is first imported, and most never are.
+        // `--no-compile` saves time: Python compiles a module at its first import, and most modules are never imported.
         quietly(pip(&folder.join("bin/python"), "install").args(["--no-compile", "-r", requirements]))
     })
 }

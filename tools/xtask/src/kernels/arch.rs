@@ -1,4 +1,4 @@
-//! The architectures of the guests, and the broker and the C libraries for each.
+//! The processor architectures of the virtual machines. Finds or builds the broker and its C libraries for each.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -10,7 +10,7 @@ use project::command::{capture, cargo, command, quietly, run};
 use project::install::{Need, ensure_packages, once};
 
 const ARM_TARGET: &str = "aarch64-unknown-linux-gnu";
-/// The release of Rust that is installed if the usual compiler lacks the library for ARM.
+/// The release of Rust that is installed if the default compiler lacks the standard library for ARM.
 const CROSS_RUST: &str = "1.94.0";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,6 +20,7 @@ pub(super) enum Arch {
 }
 
 impl Arch {
+    /// Returns the argument that belongs to this architecture.
     fn either<T>(self, x86_64: T, aarch64: T) -> T {
         match self {
             Arch::X86_64 => x86_64,
@@ -35,7 +36,7 @@ impl Arch {
         self.either("amd64", "arm64")
     }
 
-    /// The name of gcc or of one of the binutils.
+    /// The full name of gcc, or of one of the binutils, for this architecture, such as `aarch64-linux-gnu-nm`.
     pub(super) fn tool(self, name: &str) -> String {
         format!("{}-linux-gnu-{name}", self.name())
     }
@@ -50,13 +51,13 @@ impl Arch {
         [loader, "lib/libc.so.6", "lib/libm.so.6", "lib/libgcc_s.so.1"].map(Path::new).into_iter().map(find).collect()
     }
 
-    /// The first of the `given` brokers that has this architecture, or else a new build.
+    /// Returns the first of the `given` broker programs that was built for this architecture. Builds one if there is none.
     pub(super) fn server(self, given: &[PathBuf]) -> Result<PathBuf> {
         if self == Arch::Aarch64 {
             ensure_packages(Need::Arm)?;
         }
         for file in given {
-            if self.runs(file).with_context(|| file.display().to_string())? {
+            if self.can_run(file).with_context(|| file.display().to_string())? {
                 return Ok(file.canonicalize()?);
             }
         }
@@ -66,14 +67,16 @@ impl Arch {
         }
     }
 
-    fn runs(self, program: &Path) -> Result<bool> {
+    /// Whether the ELF header of `program` names this architecture.
+    fn can_run(self, program: &Path) -> Result<bool> {
         let mut machine = [0; 2];
         File::open(program)?.read_exact_at(&mut machine, std::mem::offset_of!(libc::Elf64_Ehdr, e_machine) as u64)?;
         Ok(u16::from_le_bytes(machine) == self.either(libc::EM_X86_64, libc::EM_AARCH64))
     }
 }
 
-/// Builds in the profile `dev`: optimising would take longer than it saves in the guest.
+/// Builds the broker for ARM, and returns its path. The profile is `dev`, because optimising would take longer than it
+/// saves in the guest.
 fn cross_build() -> Result<PathBuf> {
     let folder = super::home().join("build");
     let mut build = cargo(["build", "--quiet", "--package=chronik", "--bin=chronik-server", "--target", ARM_TARGET]);
@@ -82,6 +85,7 @@ fn cross_build() -> Result<PathBuf> {
     Ok(folder.join(ARM_TARGET).join("debug/chronik-server"))
 }
 
+/// Returns a rustc that can compile for ARM. Installs one from conda-forge if the default one cannot.
 fn cross_compiler() -> Result<PathBuf> {
     let library = capture(&mut command("rustc", ["--print=target-libdir", "--target", ARM_TARGET]))?;
     if Path::new(library.trim()).exists() {
@@ -89,7 +93,7 @@ fn cross_compiler() -> Result<PathBuf> {
     }
     let folder = super::home().join("rust");
     let packages = ["rust", "rust-std-x86_64-unknown-linux-gnu", &format!("rust-std-{ARM_TARGET}")];
-    // The dependencies would be a second C toolchain.
+    // Without `--no-deps`, micromamba would also install a second C toolchain.
     let mut create = command("micromamba", ["create", "-y", "--no-deps", "-c", "conda-forge", "-p"]);
     create.arg(folder.join("env")).args(packages.map(|name| format!("{name}={CROSS_RUST}")));
     once(&folder, CROSS_RUST, || quietly(&mut create))

@@ -19,17 +19,19 @@ const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 const BUSYBOX_SUITE: &str = "bookworm";
 const DRIVERS: [&str; 4] = ["virtio_pci", "virtio_net", "nvme", "ext4"];
 
+/// One of Debian's kernel packages.
 #[derive(Clone, Copy)]
 pub(super) struct Kernel {
     pub arch: Arch,
+    /// The Debian release that has the package, such as `bookworm`.
     pub suite: &'static str,
-    /// The first two numbers of the release. The suite's newest release of that series is used.
+    /// The first two numbers of the kernel's version, such as `6.1`. The suite's newest kernel of that series is used.
     pub series: &'static str,
 }
 
 impl Kernel {
-    /// Returns the kernel's image, and an initramfs in `folder` that runs the script `init`. The files in its
-    /// `/modules` must be loaded in the order of their names.
+    /// Returns the kernel's image, and an initramfs in `folder` that runs the script `init`. The guest must load
+    /// the kernel modules in `/modules` in the order of their file names.
     pub(super) fn prepare(self, init: &str, folder: &Path) -> Result<(PathBuf, PathBuf)> {
         let pattern = format!("^linux-image-{}[.].*-cloud-{}$", self.series, self.arch.debian_name());
         let linux = unpack(&format!("linux-{}", self.series), self.arch, self.suite, &pattern)?;
@@ -52,7 +54,8 @@ impl Kernel {
         fs::write(tree.join("init"), init)?;
         fs::set_permissions(tree.join("init"), fs::Permissions::from_mode(0o755))?;
 
-        let (names, archive) = (folder.join("initramfs.list"), folder.join("initramfs.cpio"));
+        let names = folder.join("initramfs.list");
+        let archive = folder.join("initramfs.cpio");
         fs::write(&names, capture(command("find", ["."]).current_dir(&tree))?)?;
         let mut cpio = command("cpio", ["--create", "--format=newc", "--owner=0:0", "-O"]);
         quietly(cpio.arg(&archive).current_dir(&tree).stdin(File::open(names)?))?;
@@ -60,7 +63,7 @@ impl Kernel {
     }
 }
 
-/// The release of an unpacked kernel, and the modules of [`DRIVERS`], each after those that it needs.
+/// Returns the version of the kernel that is unpacked in `linux`, and the module files for [`DRIVERS`] in loading order.
 fn modules(linux: &Path) -> Result<(String, Vec<PathBuf>)> {
     if !linux.join("lib").exists() {
         symlink("usr/lib", linux.join("lib"))?;
@@ -81,12 +84,14 @@ fn modules(linux: &Path) -> Result<(String, Vec<PathBuf>)> {
     Ok((release, modules))
 }
 
-/// Unpacks the newest package whose name matches `pattern`, unless an earlier run has. Returns the folder.
+/// Unpacks the newest package whose name matches `pattern`, unless an earlier run has done so. Returns the folder
+/// with its files.
 fn unpack(name: &str, arch: Arch, suite: &str, pattern: &str) -> Result<PathBuf> {
     let folder = super::home().join(format!("{name}-{}", arch.name()));
     once(&folder, &format!("{suite} {pattern}"), || {
         let state = tempfile::tempdir()?;
-        let (state, arch) = (state.path(), arch.debian_name());
+        let state = state.path();
+        let arch = arch.debian_name();
         let source = format!("deb [target=Packages signed-by={KEYRING}] {} {suite} main\n", mirror()?);
         fs::write(state.join("sources.list"), source)?;
         fs::create_dir(state.join("lists"))?;
@@ -112,6 +117,7 @@ fn unpack(name: &str, arch: Arch, suite: &str, pattern: &str) -> Result<PathBuf>
     Ok(folder)
 }
 
+/// The URL of the Debian mirror that the host uses.
 fn mirror() -> Result<String> {
     let mirrors = capture(&mut command("apt-get", ["indextargets", "--format", "$(REPO_URI)", "Label: Debian"]))?;
     Ok(mirrors.lines().next().context("apt knows no mirror of Debian: run `apt-get update`")?.to_owned())

@@ -1,6 +1,6 @@
-//! A broker in the guest, and what /proc says about it.
+//! Starts and kills a broker in the virtual machine, and inspects it through its log, its metrics and /proc.
 //!
-//! Invariants: it runs as an ordinary user, with the limits that systemd gives to a login.
+//! Invariants: the broker runs as an ordinary user, with the limits that systemd gives to a login.
 
 use anyhow::{Context, Result, ensure};
 
@@ -9,20 +9,22 @@ use super::machine::{Machine, SERVER, WAIT_MAX, wait_for};
 const MEMLOCK_KIB: u32 = 8 << 10;
 const ADMIN_PORT_OFFSET: u16 = 4000;
 
+/// How a broker is started in the virtual machine.
 #[derive(Clone)]
-pub(super) struct Launch {
-    /// The kernel counts locked memory for each user.
+pub(super) struct LaunchOptions {
+    /// The id of the user that runs the broker. All brokers of one user share the limit on locked memory.
     pub user: u32,
-    /// It also names the data directory and the log.
+    /// The broker's Kafka port. Its data directory and its log file are named after this number.
     pub port: u16,
-    /// An affinity mask, as a list.
+    /// The processors that the broker may use, as a list for `taskset -c`. `None` leaves the default.
     pub processors: Option<&'static str>,
+    /// Further command-line flags of the broker.
     pub flags: String,
 }
 
 pub(super) struct Broker<'a> {
     machine: &'a Machine,
-    launch: Launch,
+    launch: LaunchOptions,
     pid: String,
 }
 
@@ -30,13 +32,14 @@ pub(super) struct Broker<'a> {
 pub(super) struct Thread {
     pub name: String,
     pub id: u32,
+    /// The processors on which the thread may run.
     pub processors: Vec<usize>,
 }
 
 impl<'a> Broker<'a> {
-    /// Waits until the broker serves clients. If it ends instead, the error has the end of its log.
-    pub(super) fn start(machine: &'a Machine, launch: Launch) -> Result<Self> {
-        let Launch { user, port, processors, flags } = &launch;
+    /// Starts a broker, and waits until it serves clients. If it exits instead, the error has the last lines of its log.
+    pub(super) fn start(machine: &'a Machine, launch: LaunchOptions) -> Result<Self> {
+        let LaunchOptions { user, port, processors, flags } = &launch;
         machine.shell(&format!("echo user{user}:x:{user}:{user}::/:/bin/sh >> /etc/passwd; : > /logs/{port}"))?;
         let taskset = processors.map(|list| format!("taskset -c {list}")).unwrap_or_default();
         let pid = machine.shell(&format!(
@@ -54,17 +57,19 @@ impl<'a> Broker<'a> {
         Ok(broker)
     }
 
-    /// Sends SIGKILL, and returns what starts the broker again.
-    pub(super) fn kill(&self) -> Result<Launch> {
+    /// Sends SIGKILL, and waits for the exit. Returns the options that start the broker again.
+    pub(super) fn kill(&self) -> Result<LaunchOptions> {
         self.machine.shell(&format!("kill -9 {0} && cp /logs/{1} /logs/{1}-killed", self.pid, self.launch.port))?;
         wait_for("the broker's end", WAIT_MAX, || Ok((!self.is_running()?).then(|| self.launch.clone())))
     }
 
-    /// Process 1 reaps the broker while it waits for this command.
+    /// Whether the broker's process exists. A dead broker does not linger in /proc as a zombie, because the guest's shell
+    /// is process 1, and reaps it while waiting for the command below.
     fn is_running(&self) -> Result<bool> {
         Ok(self.machine.shell(&format!("test ! -d /proc/{} || echo runs", self.pid))? == "runs")
     }
 
+    /// Runs the shell command `filter` on the broker's log file, and returns its output.
     fn log(&self, filter: &str) -> Result<String> {
         self.machine.shell(&format!("{filter} /logs/{}", self.launch.port))
     }
@@ -73,7 +78,7 @@ impl<'a> Broker<'a> {
         Ok(!self.log(&format!("sed -n '/WARN.*{words}/p'"))?.is_empty())
     }
 
-    pub(super) fn has_rings(&self) -> Result<bool> {
+    pub(super) fn has_io_uring_descriptors(&self) -> Result<bool> {
         Ok(self.machine.shell(&format!("ls -l /proc/{}/fd 2>&1 | sed -n /io_uring/p", self.pid))?.contains("io_uring"))
     }
 
@@ -84,7 +89,7 @@ impl<'a> Broker<'a> {
     }
 
     pub(super) fn threads(&self) -> Result<Vec<Thread>> {
-        // A worker may end before its file is read.
+        // The errors of `cat` are dropped, because a thread may end before its status file is read.
         let fields = "awk '/^(Name|Pid):/ { printf \"%s \", $2 } /^Cpus_allowed:/ { print $2 }'";
         let lines = self.machine.shell(&format!("cat /proc/{}/task/*/status 2> /dev/null | {fields}", self.pid))?;
         lines.lines().map(|line| Thread::parse(line).with_context(|| format!("not a thread: {line}"))).collect()
@@ -94,7 +99,8 @@ impl<'a> Broker<'a> {
 impl Thread {
     fn parse(line: &str) -> Option<Thread> {
         let mut words = line.split(' ');
-        let (name, id) = (words.next()?.to_owned(), words.next()?.parse().ok()?);
+        let name = words.next()?.to_owned();
+        let id = words.next()?.parse().ok()?;
         let mask = u32::from_str_radix(words.next()?, 16).ok()?;
         Some(Thread { name, id, processors: (0..u32::BITS as usize).filter(|bit| mask >> bit & 1 == 1).collect() })
     }

@@ -2,10 +2,10 @@
 //!
 //! Owns: `target/ansible` (a Python environment) and `target/ansible-trial` (inventories, keys, and each run's output).
 //! Invariants: the trial runs in a network namespace of its own, so it reaches only its machines.
-//! Not here: the machines and the playbook's runs (`site`), what is demanded of them (`steps`), and the load (`load`).
+//! Not here: the machines and the playbook's runs (`cluster`), the scenarios (`steps`), and the load (`load`).
 
+mod cluster;
 mod load;
-mod site;
 mod steps;
 
 use std::fs;
@@ -19,7 +19,7 @@ use project::install::{Need, ensure_packages, python};
 use project::workspace;
 
 use super::machine;
-use site::Site;
+use cluster::TestCluster;
 
 const FOLDER: &str = "packaging/ansible";
 
@@ -31,11 +31,12 @@ pub(crate) struct Options {
     /// Tries only this kind of cluster.
     #[arg(long)]
     only: Option<Security>,
-    /// The process already has its own network namespace.
+    /// Set when the command has started itself again in a new network namespace.
     #[arg(long, hide = true)]
     isolated: bool,
 }
 
+/// Whether the cluster under test is open, or has the TLS and the logins of `chronik init-secure`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Security {
     Plain,
@@ -62,14 +63,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     }
     let folder = workspace::empty_folder(workspace::target().join("ansible-trial"))?;
     fs::copy(deb, folder.join("chronik.deb"))?;
-    // The same programs in a package with a higher version. The trial also runs the unpacked ones.
+    // The upgrade test needs `later.deb`, which has the same programs under a higher version. The programs that are
+    // unpacked into `later/` serve as the test's clients.
     let repack = "dpkg-deb --raw-extract chronik.deb later
                   sed -i 's/^Version: .*/&.later/' later/DEBIAN/control
                   dpkg-deb -Znone --build later";
     quietly(command("sh", ["-ec", repack]).current_dir(&folder))?;
-    site::create_bridge()?;
+    cluster::create_bridge()?;
     for security in options.only.map_or(vec![Security::Plain, Security::Tls], |only| vec![only]) {
-        steps::run(&mut Site::new(&folder, security)?)?;
+        steps::run(&mut TestCluster::new(&folder, security)?)?;
     }
     Ok(())
 }
@@ -78,7 +80,7 @@ fn install() -> Result<()> {
     python::environment("ansible", &format!("{FOLDER}/requirements.txt"))
 }
 
-/// One of Ansible's programs, in the folder whose ansible.cfg it must read.
+/// A command for a program of Ansible's Python environment. It runs in [`FOLDER`], so that it reads our ansible.cfg.
 fn ansible(program: &str) -> Result<Command> {
     let home = workspace::target().join("ansible");
     let inherited = std::env::var_os("PATH").unwrap_or_default();
@@ -86,7 +88,7 @@ fn ansible(program: &str) -> Result<Command> {
     let mut ansible = command(home.join("bin").join(program), None::<&str>);
     ansible.current_dir(workspace::root().join(FOLDER));
     ansible.env("PATH", path).env("ANSIBLE_HOME", home.join("state")).env("LC_ALL", "C.UTF-8");
-    // Ansible's own libraries warn of their deprecations.
+    // Ansible's own libraries would print deprecation warnings that we cannot act on.
     ansible.env("PYTHONWARNINGS", "ignore");
     Ok(ansible)
 }

@@ -20,7 +20,8 @@ use super::{PROGRAMS, machine, notices};
 const RUN: &str =
     "run --pull=never --network=none --cap-drop=ALL --timeout=120 --ulimit=nofile=4096 --ulimit=nproc=4096";
 const PROFILE: &str = "--security-opt=seccomp=packaging/seccomp.json";
-const FALLBACK: &str = "without io_uring";
+/// The words in the broker's log that say that it could not use io_uring.
+const WITHOUT_IO_URING: &str = "without io_uring";
 
 pub(super) fn run(binaries: &Path) -> Result<()> {
     ensure_packages(Need::Containers)?;
@@ -32,13 +33,13 @@ pub(super) fn run(binaries: &Path) -> Result<()> {
     podman.call(&format!("{RUN} --rm --entrypoint=grep chronik librdkafka/LICENSE /usr/share/doc/chronik/NOTICES"))?;
     println!("ok: the image's last stage builds, has the license notices, and its programs start");
 
-    let log = podman.main_job("--volume=default:/var/lib/chronik")?;
-    let warns = log.lines().any(|line| line.contains("WARN") && line.contains(FALLBACK));
-    ensure!(warns, "under the default profile, the broker does not warn that it runs {FALLBACK}:\n{log}");
+    let log = podman.produce_restart_and_consume("--volume=default:/var/lib/chronik")?;
+    let warns = log.lines().any(|line| line.contains("WARN") && line.contains(WITHOUT_IO_URING));
+    ensure!(warns, "under the default profile, the broker does not warn that it runs {WITHOUT_IO_URING}:\n{log}");
     println!("ok: under the default seccomp profile, a record survives a restart, and the broker warns");
 
-    let log = podman.main_job(&format!("--volume=confined:/var/lib/chronik {PROFILE}"))?;
-    ensure!(!log.contains(FALLBACK), "with seccomp.json, the broker runs {FALLBACK}:\n{log}");
+    let log = podman.produce_restart_and_consume(&format!("--volume=confined:/var/lib/chronik {PROFILE}"))?;
+    ensure!(!log.contains(WITHOUT_IO_URING), "with seccomp.json, the broker runs {WITHOUT_IO_URING}:\n{log}");
     ensure!(!log.contains("Function not implemented"), "seccomp.json lacks a system call:\n{log}");
     println!("ok: with seccomp.json, a record survives a restart, and the broker uses io_uring");
     Ok(())
@@ -74,8 +75,9 @@ impl Podman {
         quietly(build.arg(format!("--build-context=build={}", stage.display())).arg("."))
     }
 
-    /// One container takes a record, and the next one reads it. Returns the logs of both.
-    fn main_job(&self, flags: &str) -> Result<String> {
+    /// Produces a record to a broker in one container, and consumes it from a second container that is started with the
+    /// same `flags`. Returns the logs of both brokers.
+    fn produce_restart_and_consume(&self, flags: &str) -> Result<String> {
         let first = self.with_broker(flags, || {
             self.call("exec broker chronik topic create kept")?;
             let input = self.folder.join("input");
@@ -90,7 +92,7 @@ impl Podman {
         Ok(first + &second)
     }
 
-    /// Does some work while a new container runs, and returns the broker's log.
+    /// Calls `work` while a broker runs in a new container, and returns the broker's log.
     fn with_broker(&self, flags: &str, work: impl FnOnce() -> Result<()>) -> Result<String> {
         self.call(&format!("{RUN} {flags} --detach --name=broker --replace chronik"))?;
         let worked = self.await_health().and_then(|()| work());

@@ -7,32 +7,32 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use project::command::{capture, command};
 
-const ENCODED: &str = "CARGO_ENCODED_RUSTFLAGS";
+const ENCODED_FLAGS_VARIABLE: &str = "CARGO_ENCODED_RUSTFLAGS";
 const SEPARATOR: &str = "\x1f";
-/// The flags that `.cargo/config.toml` has for this architecture.
-const CONFIGURED: &[&str] = match cfg!(target_arch = "aarch64") {
+/// The compiler flags that `.cargo/config.toml` has for this architecture.
+const CONFIG_TOML_FLAGS: &[&str] = match cfg!(target_arch = "aarch64") {
     true => &["-Ctarget-feature=+crc", "-Cforce-frame-pointers=yes"],
     false => &["-Cforce-frame-pointers=yes"],
 };
 
-/// Gives the compiler the flags of the environment, and `further` ones. Either kind replaces the flags of
-/// `.cargo/config.toml`, so this adds those again.
+/// Makes `cargo` compile with the flags of RUSTFLAGS or its encoded form, and with the `further` flags. Cargo ignores the
+/// flags of `.cargo/config.toml` when it gets flags from the environment, so this function adds them again.
 pub(super) fn set_flags(cargo: &mut Command, further: &[&str]) {
     let plain = env::var("RUSTFLAGS").map(|flags| flags.replace(char::is_whitespace, SEPARATOR));
-    let given = env::var(ENCODED).or(plain).ok();
+    let given = env::var(ENCODED_FLAGS_VARIABLE).or(plain).ok();
     if given.is_some() || !further.is_empty() {
         let given = given.iter().flat_map(|flags| flags.split(SEPARATOR)).filter(|flag| !flag.is_empty());
-        let flags = given.chain(further.iter().chain(CONFIGURED).copied());
-        cargo.env(ENCODED, Vec::from_iter(flags).join(SEPARATOR));
+        let flags = given.chain(further.iter().chain(CONFIG_TOML_FLAGS).copied());
+        cargo.env(ENCODED_FLAGS_VARIABLE, Vec::from_iter(flags).join(SEPARATOR));
     }
 }
 
-/// Judges a program by its `main`.
+/// Fails if the program lacks symbols or frame pointers, as judged by the machine code of its `main`.
 pub(super) fn check(program: &Path) -> Result<()> {
     let code = capture(command("objdump", ["--disassemble=main"]).arg(program))?;
     ensure!(code.contains("<main>:"), "{} has no symbols: do not strip it", program.display());
     ensure!(
-        // On x86-64, and on ARM.
+        // These instructions set up the frame pointer, on x86-64 and on ARM.
         code.contains("%rsp,%rbp") || code.contains("x29, sp"),
         "{} has no frame pointers: build it with -Cforce-frame-pointers=yes in RUSTFLAGS",
         program.display()

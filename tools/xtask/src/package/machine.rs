@@ -31,6 +31,7 @@ pub(super) struct Machine {
     pub root: PathBuf,
     /// systemd-nspawn, once the machine is booted.
     supervisor: Option<Child>,
+    /// The cgroups that were created for this machine, and are removed with it.
     control_groups: Vec<PathBuf>,
 }
 
@@ -39,7 +40,7 @@ impl Machine {
         Self::named("debian-trial")
     }
 
-    /// The name is that of the folder, and the host name.
+    /// Copies the untouched system into a new machine. `name` becomes the name of its folder, and its host name.
     pub(super) fn named(name: &str) -> Result<Self> {
         let base = base()?;
         let root = workspace::empty_folder(workspace::target().join(name))?;
@@ -59,7 +60,8 @@ impl Machine {
     pub(super) fn boot_on(&mut self, bridge: &str, address: &str) -> Result<()> {
         let mut script = String::new();
         if !host_has_systemd() {
-            // Two systemds in one control group would take each other's services for their own.
+            // Each machine gets its own cgroups. If the systemds of two machines shared one, each would take the other's
+            // services for its own.
             self.control_groups = control_groups(&self.root)?;
             for group in &self.control_groups {
                 fs::create_dir_all(group).with_context(|| group.display().to_string())?;
@@ -77,8 +79,9 @@ impl Machine {
         self.ip(&format!("link set host0 {state}"))
     }
 
+    /// Runs the host's `ip` in the machine's network namespace.
     fn ip(&self, arguments: &str) -> Result<()> {
-        quietly(command("nsenter", ["--net", "--target", &self.init()?, "ip"]).args(arguments.split(' ')))
+        quietly(command("nsenter", ["--net", "--target", &self.init_pid()?, "ip"]).args(arguments.split(' ')))
     }
 
     fn start(&mut self, mut nspawn: Command) -> Result<()> {
@@ -123,17 +126,17 @@ impl Machine {
 
     fn entry(&self) -> Result<Command> {
         Ok(match self.supervisor {
-            Some(_) => command("nsenter", ["--all", "--target", &self.init()?]),
+            Some(_) => command("nsenter", ["--all", "--target", &self.init_pid()?]),
             None => command("chroot", [&self.root]),
         })
     }
 
     /// The process id of the machine's systemd.
-    fn init(&self) -> Result<String> {
+    fn init_pid(&self) -> Result<String> {
         let id = self.supervisor.as_ref().context("the machine is not booted")?.id();
         let init = fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
         let init = init.split_whitespace().next().context("the machine does not run")?;
-        // While nspawn sets the machine up, its child still has the files of the host.
+        // Until nspawn's child has become systemd, it still sees the host's files, so a command must not enter it.
         ensure!(fs::read_to_string(format!("/proc/{init}/comm"))?.trim() == "systemd", "systemd does not run yet");
         Ok(init.to_owned())
     }
@@ -143,7 +146,8 @@ fn host_has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-/// Names a control group for a machine below that of this process, in each hierarchy in which systemd tracks services.
+/// Returns the paths of the cgroups to create for the machine in `root`. There is one below this process's own cgroup in
+/// each hierarchy in which systemd tracks services.
 fn control_groups(root: &Path) -> Result<Vec<PathBuf>> {
     let name = root.file_name().context("the machine has no name")?;
     let unified = if Path::new("/sys/fs/cgroup/unified").exists() { "/unified" } else { "" };

@@ -26,16 +26,17 @@ All crates are unchanged. The source code of each is available under its license
 version. Chronik's own license does not limit your rights to that code. Any terms that differ from those below are
 offered by Chronik's maintainers alone, and not by the authors of the crates.
 ";
-/// The name of a file with a notice contains one of these words.
-const NAMES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
-/// Code that is never compiled, and the GPL, which zstd offers as an alternative to its BSD license.
-const LEFT_OUT: [&str; 4] = ["librdkafka/debian", "librdkafka/packaging", "zlib/contrib", "zstd/COPYING"];
+/// A file counts as a license notice if its name contains one of these words.
+const NOTICE_FILE_WORDS: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
+/// Paths in crates whose notices are not shipped: folders with code that is never compiled, and the text of the GPL,
+/// which zstd offers only as an alternative to its BSD license.
+const EXCLUDED_PATHS: [&str; 4] = ["librdkafka/debian", "librdkafka/packaging", "zlib/contrib", "zstd/COPYING"];
 
 /// The output of `cargo metadata`.
 #[derive(Deserialize)]
 struct Metadata {
     packages: Vec<Package>,
-    resolve: Graph,
+    resolve: DependencyGraph,
 }
 
 #[derive(Deserialize)]
@@ -43,7 +44,7 @@ struct Package {
     id: String,
     name: String,
     version: String,
-    /// `None` for our own crates.
+    /// The registry that the crate comes from. `None` for the crates of this workspace.
     source: Option<String>,
     license: Option<String>,
     repository: Option<String>,
@@ -58,29 +59,30 @@ struct Target {
 }
 
 #[derive(Deserialize)]
-struct Graph {
+struct DependencyGraph {
     nodes: Vec<Node>,
 }
 
 #[derive(Deserialize)]
 struct Node {
     id: String,
-    deps: Vec<Edge>,
+    deps: Vec<Dependency>,
 }
 
 #[derive(Deserialize)]
-struct Edge {
+struct Dependency {
     pkg: String,
-    dep_kinds: Vec<EdgeKind>,
+    dep_kinds: Vec<DependencyKind>,
 }
 
 #[derive(Deserialize)]
-struct EdgeKind {
-    /// `None` unless only tests or build scripts use the dependency.
+struct DependencyKind {
+    /// `dev` or `build` for a dependency of tests or build scripts. `None` for a dependency that is linked.
     kind: Option<String>,
 }
 
-/// Writes `NOTICES` into the folder, and the standard library's notices if the toolchain has them, as rustup's do.
+/// Writes `NOTICES` into the folder, and also the notices of Rust's standard library if the toolchain has them. The
+/// toolchains of rustup do.
 pub(super) fn write(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     fs::write(folder.join("NOTICES"), render(&dependencies()?)?)?;
@@ -92,6 +94,7 @@ pub(super) fn write(folder: &Path) -> Result<()> {
     Ok(())
 }
 
+/// The third-party crates that the packaged programs depend on, directly or indirectly.
 fn dependencies() -> Result<Vec<Package>> {
     let json = capture(&mut cargo(["metadata", "--locked", "--format-version=1", "--filter-platform=host-tuple"]))?;
     let Metadata { mut packages, resolve } = serde_json::from_str(&json)?;
@@ -111,11 +114,15 @@ fn dependencies() -> Result<Vec<Package>> {
 
 fn render(packages: &[Package]) -> Result<String> {
     let mut notices = PREFACE.to_owned();
-    // Most crates have the same few texts, which differ only in their white space.
+    // Most crates share a few license texts, so each text is printed once, below the files that contain it. The key is
+    // the text without its white space.
     let mut texts: BTreeMap<String, (Vec<String>, String)> = BTreeMap::new();
     for package in packages {
         let Package { name, version, license, repository, authors, .. } = package;
-        ensure!(has_terms(package, packages)?, "the crate {name} {version} has no license text that we could ship");
+        ensure!(
+            has_license_text(package, packages)?,
+            "the crate {name} {version} has no license text that we could ship"
+        );
         writeln!(notices, "\n{name} {version}: {}", license.as_deref().unwrap_or("see its text"))?;
         for line in repository.iter().chain(authors) {
             writeln!(notices, "    {line}")?;
@@ -133,8 +140,9 @@ fn render(packages: &[Package]) -> Result<String> {
     Ok(notices)
 }
 
-/// Whether the crate has a text of its own, or the preface covers it.
-fn has_terms(package: &Package, all: &[Package]) -> Result<bool> {
+/// Whether we can ship the crate's license text: the crate is available under Apache-2.0, whose text is our own LICENSE,
+/// or it or another crate of its repository has a license file.
+fn has_license_text(package: &Package, all: &[Package]) -> Result<bool> {
     if package.license.as_ref().is_some_and(|license| license.contains("Apache-2.0") && !license.contains("AND")) {
         return Ok(true);
     }
@@ -153,18 +161,19 @@ impl Package {
     }
 }
 
-/// Searches all subfolders, because that is where bundled libraries are.
+/// The license files in a crate's folder and in all its subfolders, which may hold bundled C libraries.
 fn notice_files(folder: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
         let entry = entry?;
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().to_uppercase());
-        if LEFT_OUT.iter().any(|end| path.ends_with(end)) {
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().to_uppercase();
+        if EXCLUDED_PATHS.iter().any(|end| path.ends_with(end)) {
             continue;
         }
         if entry.file_type()?.is_dir() {
             files.extend(notice_files(&path)?);
-        } else if NAMES.iter().any(|word| name.contains(word)) && !name.ends_with(".RS") {
+        } else if NOTICE_FILE_WORDS.iter().any(|word| name.contains(word)) && !name.ends_with(".RS") {
             files.insert(path);
         }
     }
@@ -178,7 +187,8 @@ mod tests {
     #[test]
     fn the_notices_have_the_crates_and_the_bundled_libraries_but_not_the_tools_of_tests() {
         let notices = render(&dependencies().unwrap()).unwrap();
-        // The holders of librdkafka, zstd, mimalloc and tokio, and the licenses that demand an offer of the source.
+        // The copyright holders of librdkafka, zstd, mimalloc and tokio, and the two licenses that oblige us to say
+        // where the source code is.
         for text in ["Magnus Edenhill", "Meta Platforms", "Daan Leijen", "Tokio Contributors", "CDDL", "Mozilla Public"]
         {
             assert!(notices.contains(text), "{text}");

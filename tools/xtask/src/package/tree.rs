@@ -9,6 +9,7 @@ use project::workspace;
 
 use super::{PROGRAMS, notices};
 
+/// The kind of package for which the files are laid out.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
     Deb,

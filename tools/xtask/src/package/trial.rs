@@ -1,6 +1,6 @@
 //! Takes the packages through their life on a fresh Debian system, with the commands of docs/operate/install.md.
 //!
-//! Debian's rpm installs the .rpm. It knows no installed package, so it cannot check the dependencies.
+//! The .rpm is installed with Debian's `rpm`, whose database is empty. So the .rpm's dependencies are not checked.
 //!
 //! Not here: the checks of single files, which are quick enough for the gate (tests/black_box/package.rs).
 
@@ -16,8 +16,9 @@ use super::machine::Machine;
 const READY: &str = "curl -sf localhost:13092/ready";
 const READ: &str = "kcat -b localhost:9092 -C -t kept -o beginning -e -q";
 const PID: &str = "systemctl show --value --property MainPID chronik";
-/// Its number of commits is higher than ours, which must not outweigh the release.
-const EARLIER: &str = "0.1.0+r99999.ffffffff";
+/// The version of the package from which the upgrades start. Its release is lower than ours but its number of commits is
+/// higher, which tests that the release decides the order of versions.
+const EARLIER_VERSION: &str = "0.1.0+r99999.ffffffff";
 const RPM: &str = "rpm --force-debian --nodeps";
 
 type Step = fn(&Machine) -> Result<()>;
@@ -37,7 +38,7 @@ const STEPS: [(&str, Step); 10] = [
 
 pub(super) fn run(binaries: &Path, deb: &Path, rpm: &Path, tarball: &Path) -> Result<()> {
     let mut machine = Machine::fresh()?;
-    let earlier = super::rpm(binaries, &machine.root.join("opt"), EARLIER)?;
+    let earlier = super::rpm(binaries, &machine.root.join("opt"), EARLIER_VERSION)?;
     fs::rename(earlier, machine.root.join("opt/earlier.rpm"))?;
     fs::copy(rpm, machine.root.join("opt/chronik.rpm"))?;
     fs::copy(deb, machine.root.join("opt/chronik.deb"))?;
@@ -76,11 +77,11 @@ fn upgrade(machine: &Machine) -> Result<()> {
     let pid = machine.shell(PID)?;
     machine.shell(&format!(
         "dpkg-deb --raw-extract /opt/chronik.deb /opt/earlier
-         sed -i 's/^Version: .*/Version: {EARLIER}/' /opt/earlier/DEBIAN/control
+         sed -i 's/^Version: .*/Version: {EARLIER_VERSION}/' /opt/earlier/DEBIAN/control
          dpkg-deb -Znone --build /opt/earlier"
     ))?;
     machine.shell("dpkg --install /opt/earlier.deb; rm -r /opt/earlier /opt/earlier.deb")?;
-    // With only `--yes`, apt refuses a downgrade.
+    // apt would refuse a downgrade here, so success shows that our version counts as the higher one.
     machine.shell("echo '# mine' >> /etc/chronik/chronik.toml; apt-get install --yes /opt/chronik.deb")?;
     machine.expect("dpkg-query --show --showformat '${Version}' chronik | cut -d + -f 1", RELEASE)?;
     machine.expect("tail -n 1 /etc/chronik/chronik.toml", "# mine")?;
@@ -147,7 +148,7 @@ fn rpm_upgrade(machine: &Machine) -> Result<()> {
          {RPM} --upgrade /opt/chronik.rpm"
     ))?;
     machine.expect("rpm --query --queryformat '%{VERSION}' chronik | cut -d + -f 1", RELEASE)?;
-    // The flags c and n keep the edited file even when a release changes the packaged one.
+    // rpm's flags c (config) and n (noreplace) keep an edited file even when a release changes the packaged one.
     let flags = "rpm --query --queryformat '[%{FILEFLAGS:fflags} %{FILENAMES}\\n]' chronik | grep /etc/chronik/";
     machine.expect(flags, "cn /etc/chronik/chronik.toml")?;
     machine.expect("tail -n 1 /etc/chronik/chronik.toml; systemctl is-enabled chronik", "# mine\nenabled")?;

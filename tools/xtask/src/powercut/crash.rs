@@ -19,8 +19,10 @@ use super::write_log::{Entry, WriteLog};
 
 /// The block size passed to mkfs for every file system.
 const FILE_SYSTEM_BLOCK_BYTES: usize = 4096;
-/// The test writes this mark before and after it restarts the broker. All other marks are ledgers.
+/// The test puts this mark into the log of disk writes before and after it restarts the broker. Every other mark is a
+/// ledger, which lists the records that have been acknowledged.
 const RESTART_MARK: &str = "restart";
+/// The number of entries in the log of disk writes that count as the first writes after a restart.
 const AFTER_RESTART_ENTRIES: usize = 200;
 
 /// The place of a power cut in the log.
@@ -65,7 +67,7 @@ fn at(log: &WriteLog, cut: usize) -> Crash {
 }
 
 impl Crash {
-    /// The last ledger before the cut. It names the records that were acknowledged.
+    /// Returns the last ledger before the power cut, which lists the records that had been acknowledged.
     pub(crate) fn ledger<'a>(&self, log: &'a WriteLog) -> Option<&'a str> {
         log.entries[..self.maybe_end]
             .iter()

@@ -38,6 +38,7 @@ pub(crate) struct Boot {
     pub ledger: String,
     /// Whether the broker starts on a copy of its data directory.
     pub copied: bool,
+    /// Whether a seccomp filter forbids io_uring to the test and its broker.
     pub without_io_uring: bool,
     pub seconds: u32,
 }

@@ -7,11 +7,12 @@ use super::Finding;
 use project::workspace;
 
 pub(super) fn in_text(file: &Path, text: &str) -> Vec<Finding> {
-    let (is_page, mut findings) = (file.extension().is_some_and(|it| it == "md"), Vec::new());
-    let mut is_in_block = false;
+    let is_page = file.extension().is_some_and(|it| it == "md");
+    let mut findings = Vec::new();
+    let mut is_in_code_block = false;
     for (line, number) in text.lines().zip(1..) {
-        is_in_block ^= line.starts_with("```");
-        let prose = String::from_iter(line.split('`').step_by(2).filter(|_| !is_in_block));
+        is_in_code_block ^= line.starts_with("```");
+        let prose = String::from_iter(line.split('`').step_by(2).filter(|_| !is_in_code_block));
         let links = prose.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
         let links = links.filter(|link| is_page && !link.contains("://")).map(|link| (file, link));
         let mentions = line

@@ -1,4 +1,4 @@
-//! The machines of one cluster, its inventory, and the operator's commands.
+//! A cluster on which the Ansible role is tested: its machines, its inventory, and the commands that an operator runs.
 //!
 //! Invariants: broker N is `machines[N - 1]`, and its name in the inventory is its address.
 
@@ -17,6 +17,7 @@ use super::{Security, ansible};
 use crate::package::machine::Machine;
 
 const BRIDGE: &str = "brokers";
+/// The last byte of the address of the host, on which Ansible and the clients run.
 const CONTROL_MACHINE: usize = 100;
 /// A value of the inventory that must appear in no output. It has every character that systemd's files treat specially.
 pub(super) const SECRET: &str = r#"hush-hush "a" 'b' \c $d %e `f` #g"#;
@@ -33,20 +34,23 @@ pub(super) fn create_bridge() -> Result<()> {
     quietly(&mut command("sh", ["-ec", &script]))
 }
 
-pub(super) struct Site {
+pub(super) struct TestCluster {
     pub security: Security,
     pub folder: PathBuf,
     pub machines: Vec<Machine>,
-    /// The hosts of the inventory in their order, as the machine's number and `chronik_node_id`.
+    /// The hosts of the inventory, in order. Each is a pair of the machine's number and its `chronik_node_id`.
     pub hosts: Vec<(usize, usize)>,
+    /// The inventory's variables for all hosts.
     pub variables: Value,
-    runs: Cell<usize>,
-    /// The sockets of ssh's shared connections. They are named by address, and all sites have the same addresses.
-    connections: TempDir,
+    /// How often the playbook has run. The number names the log of each run.
+    playbook_runs: Cell<usize>,
+    /// The folder for the sockets of ssh's shared connections. Each cluster needs its own, because ssh names a socket
+    /// after the host's address, and all clusters use the same addresses.
+    ssh_sockets: TempDir,
 }
 
-impl Site {
-    /// Boots three empty machines. `packages` has the packages, and their unpacked programs.
+impl TestCluster {
+    /// Boots three empty machines. The folder `packages` has the two .deb files, and their unpacked programs.
     pub(super) fn new(packages: &Path, security: Security) -> Result<Self> {
         let folder = workspace::empty_folder(packages.join(format!("{security:?}").to_lowercase()))?;
         quietly(command("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f"]).arg(folder.join("key")))?;
@@ -62,20 +66,20 @@ impl Site {
             "chronik_environment": {"AWS_SECRET_ACCESS_KEY": SECRET},
             "chronik_max_wait": "2min",
         });
-        let mut site = Self {
+        let mut cluster = Self {
             security,
             folder,
             machines: Vec::new(),
             hosts: Vec::new(),
             variables,
-            runs: Cell::new(0),
-            connections: TempDir::new()?,
+            playbook_runs: Cell::new(0),
+            ssh_sockets: TempDir::new()?,
         };
-        (0..3).try_for_each(|_| site.add_machine())?;
+        (0..3).try_for_each(|_| cluster.add_machine())?;
         if security == Security::Tls {
-            site.init_secure()?;
+            cluster.init_secure()?;
         }
-        Ok(site)
+        Ok(cluster)
     }
 
     /// Boots one more machine, and lists it in the inventory.
@@ -83,7 +87,7 @@ impl Site {
         let id = self.machines.len() + 1;
         let mut machine = Machine::named(&format!("{:?}-{id}", self.security).to_lowercase())?;
         let key = fs::read_to_string(self.folder.join("key.pub"))?;
-        // Without package lists, apt has little to read.
+        // The package lists are removed, so that the playbook's calls of apt are quick.
         machine.shell(&format!(
             "useradd --create-home --password '*' deploy
              mkdir ~deploy/.ssh
@@ -99,6 +103,7 @@ impl Site {
         Ok(())
     }
 
+    /// Runs `chronik init-secure` for all machines, which writes their keys and certificates into the folder `secure`.
     pub(super) fn init_secure(&self) -> Result<()> {
         let hosts = Vec::from_iter((1..=self.machines.len()).map(address)).join(",");
         quietly(self.program("chronik").args(["init-secure", "secure", "--hosts", &hosts]))
@@ -106,35 +111,36 @@ impl Site {
 
     /// Runs the playbook, which must succeed, and returns its output.
     pub(super) fn play(&self, flags: &[&str]) -> Result<String> {
-        let (has_succeeded, log) = self.attempt(flags)?;
+        let (has_succeeded, log) = self.run_playbook(flags)?;
         ensure!(has_succeeded, "the playbook failed: see {}", log.display());
         Ok(fs::read_to_string(log)?)
     }
 
-    /// Runs the playbook, which must fail with this reason.
-    pub(super) fn fail(&self, flags: &[&str], reason: &str) -> Result<()> {
-        let (has_succeeded, log) = self.attempt(flags)?;
-        // Ansible wraps its lines.
+    /// Runs the playbook, which must fail and print `reason`.
+    pub(super) fn play_expecting_failure(&self, flags: &[&str], reason: &str) -> Result<()> {
+        let (has_succeeded, log) = self.run_playbook(flags)?;
+        // Ansible wraps long lines, so all white space is reduced to single spaces before the search.
         let output = Vec::from_iter(fs::read_to_string(&log)?.split_whitespace()).join(" ");
         ensure!(!has_succeeded && output.contains(reason), "no failure with {reason:?}: see {}", log.display());
         Ok(())
     }
 
-    fn attempt(&self, flags: &[&str]) -> Result<(bool, PathBuf)> {
+    /// Writes the inventory and runs the playbook. Returns whether it has succeeded, and the path of its log.
+    fn run_playbook(&self, flags: &[&str]) -> Result<(bool, PathBuf)> {
         let hosts = self.hosts.iter().map(|(host, id)| format!("    {}: {{chronik_node_id: {id}}}\n", address(*host)));
         let inventory = self.folder.join("inventory.yml");
         fs::write(&inventory, format!("chronik:\n  vars: {}\n  hosts:\n{}", self.variables, String::from_iter(hosts)))?;
-        let path = self.folder.join(format!("run-{}.log", self.runs.replace(self.runs.get() + 1)));
+        let path = self.folder.join(format!("run-{}.log", self.playbook_runs.replace(self.playbook_runs.get() + 1)));
         let log = File::create(&path)?;
         let mut playbook = ansible("ansible-playbook")?;
-        playbook.env("ANSIBLE_SSH_CONTROL_PATH_DIR", self.connections.path());
-        // With these flags, Ansible shows the most.
+        playbook.env("ANSIBLE_SSH_CONTROL_PATH_DIR", self.ssh_sockets.path());
+        // The most verbose output gives a secret the most chances to leak, which one step looks for.
         playbook.args(["cluster.yml", "-vvv", "--diff", "--inventory"]).arg(inventory).args(flags);
         let status = playbook.stdout(log.try_clone()?).stderr(log).status().context("ansible-playbook")?;
         Ok((status.success(), path))
     }
 
-    /// One of the package's programs, with the flags that connect it to the cluster after `arguments`.
+    /// A command for one of the package's programs, with `arguments` and then the flags that connect it to the cluster.
     pub(super) fn client(&self, program: &str, arguments: &str) -> Command {
         let mut client = self.program(program);
         client.args(arguments.split(' '));
@@ -145,8 +151,8 @@ impl Site {
         client
     }
 
-    /// Runs `chronik` with `--json`.
-    pub(super) fn ask(&self, arguments: &str) -> Result<Value> {
+    /// Runs `chronik` against the cluster with `--json`, and returns its parsed output.
+    pub(super) fn chronik_json(&self, arguments: &str) -> Result<Value> {
         Ok(serde_json::from_str(&capture(self.client("chronik", arguments).arg("--json"))?)?)
     }
 
@@ -156,8 +162,8 @@ impl Site {
         program
     }
 
-    /// The process id of each machine's broker, or 0.
-    pub(super) fn processes(&self) -> Result<Vec<String>> {
+    /// The process id of each machine's broker. It is 0 for a broker that does not run.
+    pub(super) fn broker_pids(&self) -> Result<Vec<String>> {
         self.machines.iter().map(|it| it.shell("systemctl show --value --property MainPID chronik")).collect()
     }
 }
