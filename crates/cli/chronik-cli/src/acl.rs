@@ -8,11 +8,11 @@ use std::fmt::Debug;
 
 use auth::acl::{Acl, CLUSTER, EVERY_PRINCIPAL, Host, Operation, Pattern, Permission, ResourceType, WILDCARD};
 use kafka_client::cluster::{Cluster, only};
-use kafka_client::{Client, check, text};
+use kafka_client::{Client, check, requests, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use kafka_protocol::messages::{ApiVersionsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use model::level;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
@@ -339,7 +339,7 @@ pub(crate) fn add<'a>(cluster: &mut Cluster, acls: impl IntoIterator<Item = &'a 
             .with_operation(acl.operation as i8)
             .with_permission_type(acl.permission as i8)
     });
-    let request = CreateAclsRequest::default().with_creations(creations.collect());
+    let request = requests::create_acls(creations);
     cluster.persist(|cluster| {
         let results = cluster.any.call(&request)?.results;
         results.iter().try_for_each(|it| check("cannot add all ACLs", it.error_code, it.error_message.as_ref()))

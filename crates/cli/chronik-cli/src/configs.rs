@@ -6,11 +6,10 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use kafka_client::cluster::{Cluster, only};
-use kafka_client::{Client, RETRY_PAUSE, check, text};
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_client::{Client, RETRY_PAUSE, check, requests, text};
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use operator::Consent;
 use operator::table::or_dash;
 use serde::Serialize;
@@ -113,12 +112,8 @@ impl Resource<'_> {
 
     /// A broker describes the configs of a take-over only if `names` has them.
     pub(crate) fn describe_some(self, cluster: &mut Cluster, names: Option<&[&str]>) -> Result<Vec<Config>> {
-        let keys = names.map(|names| names.iter().map(|name| text(name)).collect());
         let (code, name) = self.address();
-        let resource = DescribeConfigsResource::default().with_resource_type(code).with_resource_name(text(&name));
-        let request = DescribeConfigsRequest::default()
-            .with_resources(vec![resource.with_configuration_keys(keys)])
-            .with_include_synonyms(true);
+        let request = requests::describe_configs((code, &name), names).with_include_synonyms(true);
         let found = cluster.persist(|cluster| {
             let found = only(self.owner(cluster)?.call(&request)?.results)?;
             check("cannot read the configs", found.error_code, found.error_message.as_ref()).map(|()| found.configs)

@@ -11,10 +11,10 @@ mod seek;
 pub(crate) mod share;
 
 use kafka_client::cluster::{Cluster, Of, only};
-use kafka_client::{Client, check, text};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use kafka_protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
 use operator::table::printable;
 use operator::{Common, Consent, Outcome, note};
 use serde_json::json;
@@ -110,7 +110,7 @@ fn delete(group: &str, consent: &Consent, common: &Common) -> Outcome {
     check_stopped(cluster, group)?;
     let preview = Description::of(cluster, group)?.to_string();
     consent.ask(&cluster.any, &preview, "delete this group and its committed offsets for good")?;
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![text(group).into()]);
+    let request = requests::delete_group(group);
     cluster.ask_coordinator(Of::Group, group, |coordinator| {
         match only(coordinator.call(&request)?.results)?.error_code {
             // An earlier attempt has deleted it.

@@ -10,6 +10,7 @@ use std::str::FromStr;
 use chrono::{DateTime, SecondsFormat, Utc};
 use kafka_client::Client;
 use kafka_client::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
+use kafka_client::requests::{EARLIEST, LATEST};
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use operator::note;
@@ -21,8 +22,6 @@ use time::Time;
 pub(crate) const FORMS: &str = "`start`, `end`, an offset, `-N` for N offsets before the end (the end of a transaction takes one too), \
     an age such as 15min, a time such as 2026-01-31 or 2026-01-31T12:00+01:00 (UTC if it has no zone), \
     or `@` and a timestamp of --json";
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Position {

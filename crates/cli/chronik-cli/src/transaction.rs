@@ -4,13 +4,11 @@ mod hanging;
 mod visibility;
 
 use kafka_client::cluster::{Cluster, Each, Of, Partition, by_topic, only};
-use kafka_client::{check, text};
+use kafka_client::{check, requests};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
-use kafka_protocol::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest,
-};
+use kafka_protocol::messages::{DescribeProducersRequest, ListTransactionsRequest};
 use operator::table::or_dash;
 use operator::{Common, Consent, Failure, Outcome};
 use serde::Serialize;
@@ -118,7 +116,7 @@ struct Transaction {
 
 impl Transaction {
     fn of(cluster: &mut Cluster, id: &str) -> Result<Transaction> {
-        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+        let request = requests::describe_transaction(id);
         cluster.ask_coordinator(Of::Transaction, id, |coordinator| {
             let found = only(coordinator.call(&request)?.transaction_states)?;
             if found.error_code == ResponseError::TransactionalIdNotFound.code() {
@@ -164,9 +162,7 @@ fn abort(id: &str, consent: &Consent, common: &Common) -> Outcome {
     if (now.state, now.started_ms) != (shown.state, shown.started_ms) {
         return Err("that transaction has ended meanwhile; nothing was changed".to_owned().into());
     }
-    let request = InitProducerIdRequest::default()
-        .with_transactional_id(Some(text(id).into()))
-        .with_transaction_timeout_ms(shown.timeout_ms);
+    let request = requests::init_transactional_producer(id, shown.timeout_ms);
     cluster.ask_coordinator(Of::Transaction, id, |coordinator| match coordinator.call(&request)?.error_code {
         code if code == ResponseError::ConcurrentTransactions.code() => {
             Err(Failure::Transient("the abort has not reached all partitions yet".to_owned()))

@@ -7,12 +7,8 @@ use std::collections::BTreeMap;
 
 use auth::credential::ScramHash;
 use auth::settings::Mechanism;
-use bytes::Bytes;
 use kafka_client::cluster::{Cluster, only};
-use kafka_client::{Client, check, text};
-use kafka_protocol::messages::alter_user_scram_credentials_request::{
-    ScramCredentialDeletion, ScramCredentialUpsertion,
-};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use operator::{Common, Consent, Outcome};
 use serde_json::json;
@@ -98,8 +94,7 @@ impl Task {
                 let credentials = find(cluster, &name)?;
                 consent.ask(&cluster.any, &listing([(&name, &credentials)]), "delete this user")?;
                 for (hash, _) in credentials {
-                    let deletion = ScramCredentialDeletion::default().with_name(text(&name)).with_mechanism(hash as i8);
-                    alter(cluster, hash, &AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]))?;
+                    alter(cluster, hash, &requests::delete_scram_credential(&name, hash as i8))?;
                 }
                 let sentence = format!("deleted user {name}; `chronik acl delete --user {name}` deletes the ACLs");
                 done(&common, json!({"deleted": name}), sentence)
@@ -130,15 +125,9 @@ fn find(cluster: &mut Cluster, name: &str) -> Result<Credentials> {
 fn set_password(cluster: &mut Cluster, name: &str, credentials: Credentials) -> Result<()> {
     let password = terminal::password(name, true)?;
     credentials.into_iter().try_for_each(|(hash, iterations)| {
-        let salt = Bytes::copy_from_slice(uuid::Uuid::new_v4().as_bytes());
+        let salt = uuid::Uuid::new_v4().into_bytes();
         let salted = hash.salt_password(password.expose().as_bytes(), &salt, iterations as u32);
-        let upsertion = ScramCredentialUpsertion::default()
-            .with_name(text(name))
-            .with_mechanism(hash as i8)
-            .with_iterations(iterations)
-            .with_salt(salt)
-            .with_salted_password(Bytes::copy_from_slice(&salted));
-        alter(cluster, hash, &AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]))
+        alter(cluster, hash, &requests::upsert_scram_credential(name, hash as i8, iterations, &salt, &salted))
     })
 }
 

@@ -9,14 +9,13 @@ use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::messages::{ApiKey, IncrementalAlterConfigsRequest};
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Request;
 
 use crate::retry::Caller;
 use crate::watchdog::Watchdog;
-use crate::wire::{self, Wire, text};
-use crate::{Error, Failure, Settings, check};
+use crate::wire::{self, Wire};
+use crate::{Error, Failure, Settings, check, requests};
 
 /// How long a broker may take to accept a connection, and again for each answer until it has named its APIs. A frozen
 /// broker costs no more.
@@ -196,15 +195,9 @@ impl Client {
 
     /// Sets or removes a dynamic config of one broker, or of all.
     pub fn set_broker_config(&mut self, broker: Option<i32>, name: &str, value: Option<&str>) -> Result<(), Failure> {
-        let config = AlterableConfig::default()
-            .with_name(text(name))
-            .with_config_operation(if value.is_some() { SET } else { DELETE })
-            .with_value(value.map(text));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(BROKER_RESOURCE)
-            .with_resource_name(text(&broker.map(|id| id.to_string()).unwrap_or_default()))
-            .with_configs(vec![config]);
-        let response = self.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+        let broker = broker.map(|id| id.to_string()).unwrap_or_default();
+        let operation = if value.is_some() { SET } else { DELETE };
+        let response = self.call(&requests::alter_config((BROKER_RESOURCE, &broker), operation, name, value))?;
         response.responses.iter().try_for_each(|it| check("refused", it.error_code, it.error_message.as_ref()))
     }
 

@@ -11,13 +11,13 @@ use std::{fmt, thread};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
+use kafka_protocol::messages::{MetadataRequest, TopicName};
 use serde::Serialize;
 use uuid::Uuid;
 
 use crate::retry::Caller;
 use crate::wire::{address, text};
-use crate::{Client, Failure, check};
+use crate::{Client, Failure, check, requests};
 
 type Result<T> = std::result::Result<T, Failure>;
 
@@ -37,11 +37,11 @@ pub type Topics = BTreeMap<String, MetadataResponseTopic>;
 /// What one leader says about its partitions.
 pub type Answers<T> = Result<Each<Result<T>>>;
 
-/// What a coordinator is for, with Kafka's codes.
+/// What a coordinator is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Of {
-    Group = 0,
-    Transaction = 1,
+    Group,
+    Transaction,
 }
 
 pub struct Cluster {
@@ -254,7 +254,10 @@ impl Cluster {
         match self.coordinators.entry((of, name.to_owned())) {
             Entry::Occupied(known) => Ok(known.into_mut()),
             Entry::Vacant(place) => {
-                let request = FindCoordinatorRequest::default().with_key_type(of as i8).with_key(text(name));
+                let request = match of {
+                    Of::Group => requests::find_group_coordinator(name),
+                    Of::Transaction => requests::find_transaction_coordinator(name),
+                };
                 let found = self.any.call_in(1..=3, &request)?;
                 check(
                     &format!("cannot find the coordinator of {name}"),

@@ -8,7 +8,6 @@
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
@@ -17,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 
-use crate::{Failure, text};
+use crate::{Failure, requests, text};
 
 pub const PROTOCOL_TYPE: &str = "consumer";
 pub const SHARE_PROTOCOL_TYPE: &str = "share";
@@ -50,14 +49,10 @@ impl Member {
     ) -> Result<JoinGroupRequest, Failure> {
         let topics = topics.iter().map(|it| text(it)).collect();
         let subscription = embedded(&ConsumerProtocolSubscription::default().with_topics(topics))?;
-        let protocol = JoinGroupRequestProtocol::default().with_name("range".into()).with_metadata(subscription);
-        Ok(JoinGroupRequest::default()
-            .with_group_id(self.group.clone())
+        Ok(requests::join_group(&self.group, PROTOCOL_TYPE, "range", subscription)
             .with_member_id(self.id.clone())
             .with_session_timeout_ms(session_timeout_ms)
-            .with_rebalance_timeout_ms(rebalance_timeout_ms)
-            .with_protocol_type(PROTOCOL_TYPE.into())
-            .with_protocols(vec![protocol]))
+            .with_rebalance_timeout_ms(rebalance_timeout_ms))
     }
 
     /// Also for a response with an error, which may give the id for the next join.
@@ -82,18 +77,12 @@ impl Member {
             embedded(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.collect()))
                 .map(|bytes| SyncGroupRequestAssignment::default().with_member_id(member_id).with_assignment(bytes))
         });
-        Ok(SyncGroupRequest::default()
-            .with_group_id(self.group.clone())
-            .with_member_id(self.id.clone())
-            .with_generation_id(self.generation)
+        Ok(requests::sync_group(&self.group, &self.id, self.generation)
             .with_assignments(assignments.collect::<Result<_, _>>()?))
     }
 
     pub fn heartbeat_request(&self) -> HeartbeatRequest {
-        HeartbeatRequest::default()
-            .with_group_id(self.group.clone())
-            .with_member_id(self.id.clone())
-            .with_generation_id(self.generation)
+        requests::heartbeat(&self.group, &self.id, self.generation)
     }
 
     /// Takes the topic, partition, offset and metadata of each commit, sorted by topic. They get no leader epochs.
@@ -124,8 +113,7 @@ impl Member {
 
     /// For versions up to 2. `None`: the member has no id yet.
     pub fn leave_request(&self) -> Option<LeaveGroupRequest> {
-        let request = LeaveGroupRequest::default().with_group_id(self.group.clone()).with_member_id(self.id.clone());
-        (!self.id.is_empty()).then_some(request)
+        (!self.id.is_empty()).then(|| requests::leave_group_up_to_v2(&self.group, &self.id))
     }
 }
 

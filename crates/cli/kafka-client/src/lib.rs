@@ -6,7 +6,8 @@
 //! 3. [`Client`] calls whichever of some brokers answers, and retries a transient [`Failure`] on request.
 //! 4. [`cluster`] finds leaders and coordinators.
 //!
-//! [`group`] builds the requests of a consumer group's member, for any of these layers to send.
+//! [`requests`] builds requests in their usual shapes, and [`group`] those of a consumer group's member, for any of
+//! these layers to send.
 //!
 //! *Invariants*: no secret shows in a `Debug` or an error. Every wait is bounded by the socket's timeouts, or by
 //! those of the Kerberos library.

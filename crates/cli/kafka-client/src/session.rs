@@ -6,11 +6,10 @@ use std::io::{self, ErrorKind, Write};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use kafka_protocol::protocol::{Request, StrBytes};
+use kafka_protocol::protocol::Request;
 
 use crate::reason::reason;
-use crate::{Conversation, Credentials, Error, Stream, wire};
+use crate::{Conversation, Credentials, Error, Stream, requests, wire};
 
 /// Of both requests: the first version in which a session can expire. Kafka has it since 2.2.
 const VERSION: i16 = 1;
@@ -66,7 +65,7 @@ impl Stream {
         }
         let (mut conversation, mut message) = begun?;
         for _ in 0..MESSAGES_MAX {
-            let response = self.ask(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()), client_id)?;
+            let response = self.ask(&requests::sasl_authenticate(message), client_id)?;
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
                 let why = reason(error, response.error_message.as_deref());
                 return Err(Error::Refused(format!(
@@ -120,7 +119,7 @@ impl Stream {
 
     /// The listener's mechanisms; `None` if it has no SASL.
     fn handshake(&mut self, mechanism: &'static str, client_id: &'static str) -> Result<Option<Vec<String>>, Error> {
-        let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism));
+        let request = requests::sasl_handshake(mechanism);
         let response = self.ask(&request, client_id)?;
         let has_sasl = response.error_code != ResponseError::IllegalSaslState.code();
         Ok(has_sasl.then(|| response.mechanisms.iter().map(|name| name.to_string()).collect()))

@@ -7,11 +7,8 @@ use std::fmt;
 use bytes::Bytes;
 use extensions::DELETED_TAG;
 use extensions::deleted::DeletedTopic;
-use kafka_client::{Client, check, text};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest};
 use model::kafka_id;
 use serde::Serialize;
 use units::{count, time};
@@ -73,10 +70,8 @@ pub fn undelete(args: &UndeleteArgs) -> Outcome {
     let client = &mut args.common.client();
     let (id, topic) = find(client, &args.topic)?;
     let name = args.name.clone().unwrap_or(topic.name);
-    // Without partitions, no broker can take the request for that of a new topic.
-    let wanted = CreatableTopic::default().with_name(text(&name).into()).with_num_partitions(0);
-    let wanted = wanted.with_unknown_tagged_field(DELETED_TAG, Bytes::copy_from_slice(id.as_bytes()));
-    let request = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
+    let request =
+        requests::create_topic_from(&name, 0, DELETED_TAG, id.as_bytes().to_vec()).with_timeout_ms(TIMEOUT_MS);
     let id = client.persist(|client| {
         client.call(&request)?.topics.iter().try_fold(id, |_, it| {
             if it.error_code == ResponseError::TopicAlreadyExists.code() {
@@ -95,8 +90,7 @@ pub fn purge(args: &PurgeArgs) -> Outcome {
     let (id, topic) = find(client, &args.topic)?;
     let preview = Listed { topics: vec![topic.clone()] }.to_string();
     args.consent.ask(client, &preview, "destroy the records of this topic for good")?;
-    let request = DeleteTopicsRequest::default()
-        .with_topics(vec![DeleteTopicState::default().with_name(None).with_topic_id(id)])
+    let request = requests::delete_topic_by_id(id)
         .with_timeout_ms(TIMEOUT_MS)
         .with_unknown_tagged_field(DELETED_TAG, Bytes::new());
     for it in client.call(&request)?.responses {

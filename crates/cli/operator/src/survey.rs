@@ -11,16 +11,13 @@ use extensions::trouble::Trouble;
 use extensions::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG, TROUBLES_TAG, UNCLEAN_EPOCH_TAG};
 use kafka_client::cluster::only;
 use kafka_client::wire::address;
-use kafka_client::{Client, check, check_allowed, text};
+use kafka_client::{Client, check, check_allowed, requests, text};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::{
-    BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeQuorumRequest,
-    DescribeTopicPartitionsRequest, ListConfigResourcesRequest, ListPartitionReassignmentsRequest, TopicName,
-    describe_quorum_response,
+    BrokerId, DescribeClusterRequest, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
+    ListConfigResourcesRequest, describe_quorum_response,
 };
-use metadata::controller::CLUSTER_METADATA;
 use metadata::controller::balancer::BalanceReport;
 use metadata::image::site_of;
 use serde::Serialize;
@@ -256,10 +253,7 @@ impl Survey {
 
 /// The members of the metadata group, as the controller describes them.
 pub(crate) fn quorum(client: &mut Client) -> Result<describe_quorum_response::PartitionData, Failure> {
-    let topic = TopicData::default()
-        .with_topic_name(TopicName(text(CLUSTER_METADATA)))
-        .with_partitions(vec![PartitionData::default()]);
-    let response = client.call(&DescribeQuorumRequest::default().with_topics(vec![topic]))?;
+    let response = client.call(&requests::describe_quorum())?;
     check("cannot describe the voters", response.error_code, response.error_message.as_ref())?;
     let group = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     group.ok_or_else(|| Failure::Final("the broker does not describe the voters".to_owned()))
@@ -267,7 +261,7 @@ pub(crate) fn quorum(client: &mut Client) -> Result<describe_quorum_response::Pa
 
 /// Reads `what` from one of our tagged fields of DescribeCluster; `None` if the broker's build lacks that field.
 pub(crate) fn tagged<T: DeserializeOwned>(client: &mut Client, tag: i32, what: &str) -> Result<Option<T>, Failure> {
-    let cluster = client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(tag, Bytes::new()))?;
+    let cluster = client.call(&requests::describe_cluster_extension(tag, Bytes::new()))?;
     check(&format!("cannot ask for {what}"), cluster.error_code, cluster.error_message.as_ref())?;
     let read = cluster.unknown_tagged_fields.get(&tag).map(|json| serde_json::from_slice(json));
     read.transpose().map_err(|error| Failure::Final(format!("cannot read {what}: {error}")))
@@ -324,7 +318,7 @@ fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
         let Some(next) = page.next_cursor else { break };
         cursor = Some(Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index));
     }
-    let moving = client.call(&ListPartitionReassignmentsRequest::default().with_topics(None))?;
+    let moving = client.call(&requests::list_reassignments())?;
     check("cannot list the reassignments", moving.error_code, moving.error_message.as_ref())?;
     for (topic, it) in moving.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it))) {
         if let Some(partition) = all.get_mut(&(topic.name.to_string(), it.partition_index)) {
@@ -337,7 +331,7 @@ fn partitions(client: &mut Client) -> Result<Vec<Partition>, Failure> {
 
 fn stored(client: &mut Client) -> Result<Stored, Failure> {
     let mut stored = Stored::default();
-    let response = client.call(&DescribeLogDirsRequest::default().with_topics(None))?;
+    let response = client.call(&requests::describe_log_dirs())?;
     check_allowed("cannot describe the data directories", response.error_code)?;
     for described in response.results {
         let mut directory = Directory {
@@ -367,7 +361,7 @@ fn stored(client: &mut Client) -> Result<Stored, Failure> {
 }
 
 fn damage(client: &mut Client) -> Result<Vec<DamagedOffsets>, Failure> {
-    let response = client.call(&DescribeLogDirsRequest::default().with_topics(Some(Vec::new())))?;
+    let response = client.call(&requests::describe_log_dirs_without_replicas())?;
     check_allowed("cannot describe the data directories", response.error_code)?;
     DamagedOffsets::from_fields(&response.unknown_tagged_fields).map_err(|error| Failure::Final(error.to_string()))
 }
@@ -409,11 +403,7 @@ pub(crate) fn minimums<'a>(
 /// The settings that clients have changed for all brokers, or for the one that `client` calls.
 pub(crate) fn changed_settings(client: &mut Client, broker: Option<i32>) -> Result<BTreeMap<String, String>, Failure> {
     let (name, source) = broker.map_or((String::new(), SET_FOR_ALL), |id| (id.to_string(), SET_FOR_ONE));
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER_RESOURCE)
-        .with_resource_name(text(&name))
-        .with_configuration_keys(None);
-    let result = only(client.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?.results)?;
+    let result = only(client.call(&requests::describe_configs((BROKER_RESOURCE, &name), None))?.results)?;
     check("cannot read the settings", result.error_code, result.error_message.as_ref())?;
     let changed = result.configs.into_iter().filter(|it| it.config_source == source);
     Ok(changed.filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect())

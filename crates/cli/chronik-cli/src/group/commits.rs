@@ -2,9 +2,8 @@
 
 use kafka_client::cluster::{Cluster, Each, Of, Partition};
 use kafka_client::group::Member;
-use kafka_client::{check, text};
+use kafka_client::{check, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::Result;
@@ -33,10 +32,7 @@ pub(crate) fn read(cluster: &mut Cluster, group: &str, isolation: Isolation) -> 
 }
 
 pub(super) fn read_whole(cluster: &mut Cluster, group: &str, isolation: Isolation) -> Result<Each<Commit>> {
-    let request = OffsetFetchRequest::default()
-        .with_group_id(text(group).into())
-        .with_topics(None)
-        .with_require_stable(isolation == Isolation::Committed);
+    let request = requests::fetch_all_offsets(group).with_require_stable(isolation == Isolation::Committed);
     let what = format!("cannot read the offsets of group {group}");
     cluster.ask_coordinator(Of::Group, group, |coordinator| {
         let (response, mut offsets) = (coordinator.call_in(7..=7, &request)?, Each::new());

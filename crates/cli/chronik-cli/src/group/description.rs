@@ -5,9 +5,9 @@ use std::fmt;
 use extensions::lag::{Amount, Facts, Note, Total, Watched};
 use kafka_client::cluster::{Cluster, Each, Of, Partition, only};
 use kafka_client::group::{PROTOCOL_TYPE, SHARE_PROTOCOL_TYPE};
-use kafka_client::{Client, check, text};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ShareGroupDescribeRequest};
 use operator::table::{or_dash, printable, table};
 use serde::Serialize;
 use units::count;
@@ -215,9 +215,7 @@ pub(crate) fn membership(cluster: &mut Cluster, group: &str) -> Result<Option<Me
 }
 
 fn classic(coordinator: &mut Client, group: &str) -> Result<Option<Membership>> {
-    let found = only(
-        coordinator.call_in(0..=5, &DescribeGroupsRequest::default().with_groups(vec![text(group).into()]))?.groups,
-    )?;
+    let found = only(coordinator.call_in(0..=5, &requests::describe_group(group))?.groups)?;
     check(WHAT, found.error_code, None)?;
     let members = found.members.iter().map(|it| {
         let partitions =
@@ -232,9 +230,7 @@ fn consumer(coordinator: &mut Client, group: &str) -> Result<Option<Membership>>
     if !coordinator.supports::<ConsumerGroupDescribeRequest>() {
         return Ok(None);
     }
-    let found = only(
-        coordinator.call(&ConsumerGroupDescribeRequest::default().with_group_ids(vec![text(group).into()]))?.groups,
-    )?;
+    let found = only(coordinator.call(&requests::describe_consumer_group(group))?.groups)?;
     if is_absent(found.error_code) {
         return Ok(None);
     }
@@ -251,7 +247,7 @@ fn sharing(coordinator: &mut Client, group: &str) -> Result<Option<Membership>> 
     if !coordinator.supports_version::<ShareGroupDescribeRequest>(1) {
         return Ok(None);
     }
-    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![text(group).into()]);
+    let request = requests::describe_share_group(group);
     let found = only(coordinator.call(&request)?.groups)?;
     if is_absent(found.error_code) {
         return Ok(None);

@@ -6,9 +6,7 @@
 use extensions::LAG_TAG;
 use extensions::lag::{Answer, Batch, Ends, Facts, Lag, Next, Note, Question, SEARCH_BYTES, Watched, WatchedPartition};
 use kafka_client::cluster::{Answers, Cluster, Each, Partition, keys, only};
-use kafka_client::{Client, check, text};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{DescribeClusterRequest, FetchRequest};
+use kafka_client::{Client, check, requests};
 
 use crate::Result;
 use crate::position::{Isolation, both_ends, known_ranges, local_starts, now_ms};
@@ -25,7 +23,7 @@ pub(super) struct Measured {
 /// It is empty on Kafka, on an earlier build, and for a user who may not describe the cluster.
 pub(super) fn watched(coordinator: &mut Client, group: Option<&str>) -> Answer {
     let question = serde_json::to_vec(&Question { group: group.map(str::to_owned) }).expect("it is plain data");
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(LAG_TAG, question.into());
+    let request = requests::describe_cluster_extension(LAG_TAG, question);
     let json = coordinator.call(&request).ok().and_then(|mut it| it.unknown_tagged_fields.remove(&LAG_TAG));
     json.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default()
 }
@@ -97,10 +95,8 @@ fn search_undated(cluster: &mut Cluster, all: &Each<Measured>, searches_left: &m
 
 /// The inner failure concerns only this partition.
 fn search(leader: &mut Client, partition: &Partition, from: i64) -> Result<Result<Next>> {
-    let entry = FetchPartition::default().with_partition(partition.index).with_fetch_offset(from);
-    let entry = entry.with_partition_max_bytes(SEARCH_BYTES as i32);
-    let topic = FetchTopic::default().with_topic(text(&partition.topic).into()).with_partitions(vec![entry]);
-    let request = FetchRequest::default().with_isolation_level(Isolation::Committed as i8).with_topics(vec![topic]);
+    let request = requests::fetch(&partition.topic, partition.index, from, SEARCH_BYTES as i32)
+        .with_isolation_level(Isolation::Committed as i8);
     let data = only(only(leader.call_in(4..=12, &request)?.responses)?.partitions)?;
     let batches = records::batch::batches(data.records.as_deref().unwrap_or_default()).map_while(Result::ok);
     let batches = batches.map(|(it, _)| Batch {

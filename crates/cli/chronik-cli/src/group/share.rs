@@ -1,15 +1,11 @@
 //! Reads, writes and deletes the start offsets of a share group.
 
 use kafka_client::cluster::{Cluster, Each, Of, Partition, by_topic, keys, only};
-use kafka_client::{check, text};
+use kafka_client::{check, requests, text};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::AlterShareGroupOffsetsRequest;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
-use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
 };
 
 use crate::Result;
@@ -22,8 +18,7 @@ pub(crate) struct Start {
 }
 
 pub(crate) fn read(cluster: &mut Cluster, group: &str) -> Result<Each<Start>> {
-    let all = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(text(group).into()).with_topics(None);
-    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![all]);
+    let request = requests::describe_all_share_offsets(group);
     let what = format!("cannot read the offsets of group {group}");
     cluster.ask_coordinator(Of::Group, group, |coordinator| {
         let (found, mut starts) = (only(coordinator.call(&request)?.groups)?, Each::new());
@@ -66,10 +61,8 @@ pub(super) fn write(cluster: &mut Cluster, group: &str, offsets: &Each<i64>) -> 
 }
 
 pub(super) fn delete(cluster: &mut Cluster, group: &str, topics: &[String]) -> Result<()> {
-    let topics =
-        topics.iter().map(|it| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(text(it).into()));
-    let request =
-        DeleteShareGroupOffsetsRequest::default().with_group_id(text(group).into()).with_topics(topics.collect());
+    let topics = Vec::from_iter(topics.iter().map(String::as_str));
+    let request = requests::delete_share_offsets(group, &topics);
     cluster.ask_coordinator(Of::Group, group, |coordinator| {
         let response = coordinator.call(&request)?;
         check("cannot delete the offsets", response.error_code, response.error_message.as_ref())?;

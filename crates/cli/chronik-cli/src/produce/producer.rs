@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_client::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
-use kafka_client::{Client, check};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use model::ProducerId;
 use operator::note;
 use records::batch::{BatchBuilder, Compression, NewRecord};
@@ -62,7 +62,7 @@ impl Producer {
     pub(super) fn start(mut cluster: Cluster, topic: &str, compression: Compression) -> Result<Producer> {
         let queues = Vec::from_iter(cluster.partitions(&[topic.to_owned()], &[])?.iter().map(|_| Queue::default()));
         let (id, producer_epoch) = cluster.persist(|cluster| {
-            let given = cluster.any.call(&InitProducerIdRequest::default().with_transactional_id(None))?;
+            let given = cluster.any.call(&requests::init_idempotent_producer())?;
             // The right to write to any topic is enough, but the error names the cluster.
             let code = match ResponseError::try_from_code(given.error_code) {
                 Some(ResponseError::ClusterAuthorizationFailed) => ResponseError::TopicAuthorizationFailed.code(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use kafka_client::cluster::{Cluster, Partition};
-use kafka_protocol::messages::DescribeLogDirsRequest;
+use kafka_client::requests;
 use operator::table::{or_dash, printable, table};
 use serde::Serialize;
 use takeover::topic::{Configs, TopicState};
@@ -194,7 +194,7 @@ fn bytes_by_topic<'a>(cluster: &mut Cluster, pairs: impl Iterator<Item = &'a Pai
 }
 
 fn free_bytes(here: &mut Cluster) -> Option<u64> {
-    let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
+    let request = requests::describe_log_dirs_without_replicas();
     let directories = here.ask_brokers(|_, broker| Ok(broker.call(&request)?.results)).ok()?;
     directories.iter().filter_map(|it| u64::try_from(it.usable_bytes).ok()).reduce(u64::saturating_add)
 }

@@ -6,8 +6,7 @@ use std::thread;
 use extensions::IMPORT_TAG;
 use extensions::import::Span;
 use kafka_client::cluster::{Answers, Cluster, Each, Partition};
-use kafka_client::{Client, RETRY_PAUSE};
-use kafka_protocol::messages::DescribeLogDirsRequest;
+use kafka_client::{Client, RETRY_PAUSE, requests};
 use operator::Failure;
 use takeover::partition::{Step, Stop};
 use takeover::promotion::{Facts, Offsets, Replica};
@@ -85,8 +84,7 @@ fn asynchronous(here: &mut Cluster, partitions: &[Partition]) -> Result<Each<Vec
 }
 
 fn flushed_ends(here: &mut Cluster, broker: i32) -> Result<Each<i64>> {
-    let request =
-        DescribeLogDirsRequest::default().with_topics(None).with_unknown_tagged_field(IMPORT_TAG, [][..].into());
+    let request = requests::describe_log_dirs().with_unknown_tagged_field(IMPORT_TAG, [][..].into());
     let topics = here.broker(broker)?.call(&request)?.results.into_iter().flat_map(|dir| dir.topics);
     let ends = topics.flat_map(|topic| {
         topic.partitions.into_iter().filter_map(move |it| {

@@ -8,13 +8,12 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use extensions::import::{CAUGHT_UP, SOURCE};
 use kafka_client::cluster::{Cluster, Partition, only};
-use kafka_client::{check, text};
+use kafka_client::{check, requests, text};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest};
+use kafka_protocol::messages::{CreateTopicsRequest, DescribeConfigsRequest};
 use operator::{Failure, note};
 use takeover::configs::{self, Origin, SourceConfigs, Taken, Value};
 use takeover::topic::{CaughtUp, Configs, TopicState, source_name};
@@ -321,8 +320,7 @@ fn send(here: &mut Cluster, topics: Vec<CreatableTopic>, validate_only: bool) ->
 }
 
 pub(super) fn grow(here: &mut Cluster, name: &str, partitions: i32) -> Result<()> {
-    let topic = CreatePartitionsTopic::default().with_name(text(name).into()).with_count(partitions);
-    let request = CreatePartitionsRequest::default().with_topics(vec![topic.with_assignments(None)]);
-    let result = only(here.any.call(&request.with_timeout_ms(here.timeout_ms()))?.results)?;
+    let request = requests::create_partitions(name, partitions).with_timeout_ms(here.timeout_ms());
+    let result = only(here.any.call(&request)?.results)?;
     check(&format!("cannot add partitions to {name}"), result.error_code, result.error_message.as_ref())
 }

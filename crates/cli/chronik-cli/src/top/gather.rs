@@ -7,7 +7,7 @@ use bytes::Bytes;
 use extensions::load::{Answer, Busiest, Question, ROWS_MAX, Selection};
 use extensions::{DELETED_TAG, LOAD_TAG};
 use kafka_client::wire::address;
-use kafka_client::{Client, check};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::messages::DescribeClusterRequest;
 use operator::Common;
 use serde::Serialize;
@@ -131,8 +131,7 @@ fn ask(id: i32, client: Option<&mut Client>, selection: Selection) -> Result<Bus
 
 /// `None` if the broker does not know the tag.
 fn tagged(client: &mut Client, tag: i32, question: Vec<u8>) -> Result<Option<Bytes>> {
-    let mut cluster =
-        client.call(&DescribeClusterRequest::default().with_unknown_tagged_field(tag, question.into()))?;
+    let mut cluster = client.call(&requests::describe_cluster_extension(tag, question))?;
     check("refused", cluster.error_code, cluster.error_message.as_ref())?;
     Ok(cluster.unknown_tagged_fields.remove(&tag))
 }

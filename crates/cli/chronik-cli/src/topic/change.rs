@@ -3,12 +3,11 @@
 //! *Invariants*: the broker checks every part of a command before the first part is done.
 
 use kafka_client::cluster::{Cluster, Partition, only};
-use kafka_client::{check, text};
+use kafka_client::{check, requests, text};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
 use operator::{Common, Consent, Failure, Outcome, note};
 use serde_json::json;
 use units::count;
@@ -130,10 +129,7 @@ impl Alter {
     }
 
     fn grow(&self, cluster: &mut Cluster, partitions: i32, validate_only: bool) -> Result<()> {
-        let topic = CreatePartitionsTopic::default().with_name(text(&self.topic).into()).with_count(partitions);
-        let request = CreatePartitionsRequest::default()
-            .with_topics(vec![topic.with_assignments(None)])
-            .with_timeout_ms(cluster.timeout_ms());
+        let request = requests::create_partitions(&self.topic, partitions).with_timeout_ms(cluster.timeout_ms());
         let result = only(cluster.any.call(&request.with_validate_only(validate_only))?.results)?;
         check("cannot add partitions", result.error_code, result.error_message.as_ref())
     }

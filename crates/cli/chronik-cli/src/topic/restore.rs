@@ -6,10 +6,8 @@
 use extensions::RESTORE_TAG;
 use extensions::restore::{Page, Plan, Question, SEARCH_TIME_MAX, Source, StoredTopic};
 use kafka_client::cluster::{Cluster, only};
-use kafka_client::{check, text};
+use kafka_client::{check, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{CreateTopicsRequest, DescribeClusterRequest};
 use operator::table::{or_dash, printable};
 use operator::{Common, Consent, Outcome, note};
 use serde::de::DeserializeOwned;
@@ -89,13 +87,8 @@ impl Restore {
     }
 
     fn create(&self, cluster: &mut Cluster, name: &str, id: &str, validate_only: bool) -> Result<()> {
-        // Without partitions, no broker can take the request for that of an empty topic.
-        let topic = CreatableTopic::default()
-            .with_name(text(name).into())
-            .with_num_partitions(0)
-            .with_replication_factor(self.replicas.unwrap_or(-1))
-            .with_unknown_tagged_field(RESTORE_TAG, id.to_owned().into());
-        let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(cluster.timeout_ms());
+        let request = requests::create_topic_from(name, self.replicas.unwrap_or(-1), RESTORE_TAG, id.to_owned())
+            .with_timeout_ms(cluster.timeout_ms());
         let result = only(cluster.any.call_held(SEARCH_TIME_MAX, &request.with_validate_only(validate_only))?.topics)?;
         if result.error_code == ResponseError::TopicAlreadyExists.code() {
             return Err(format!("the cluster has a topic {name}: choose a free name with --as").into());
@@ -118,8 +111,7 @@ fn list(cluster: &mut Cluster) -> Result<Page> {
 }
 
 fn ask<T: DeserializeOwned>(cluster: &mut Cluster, question: &Question) -> Result<T> {
-    let request =
-        DescribeClusterRequest::default().with_unknown_tagged_field(RESTORE_TAG, json!(question).to_string().into());
+    let request = requests::describe_cluster_extension(RESTORE_TAG, json!(question).to_string());
     let response = cluster.any.call_held(SEARCH_TIME_MAX, &request)?;
     check("cannot search the store", response.error_code, response.error_message.as_ref())?;
     let answer = response.unknown_tagged_fields.get(&RESTORE_TAG);

@@ -8,11 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_client::cluster::{Cluster, Each, Partition, only, partitions_of};
-use kafka_client::{Client, check, text};
+use kafka_client::{Client, check, requests};
+use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use kafka_protocol::messages::{ListTransactionsRequest, MetadataRequest, WriteTxnMarkersRequest};
 use operator::{Common, Consent, Failure, Outcome, Verdict, note};
 use serde::Serialize;
 use serde_json::json;
@@ -130,8 +128,7 @@ fn coordinated(cluster: &mut Cluster, request: &ListTransactionsRequest) -> Resu
 }
 
 fn coordinators(broker: &mut Client) -> Result<Coordinators> {
-    let topics = vec![MetadataRequestTopic::default().with_name(Some(text(STATE_TOPIC).into()))];
-    let request = MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(false);
+    let request = requests::metadata(STATE_TOPIC, false);
     let topic = only(broker.call(&request)?.topics)?;
     if topic.error_code != kafka_protocol::ResponseError::UnknownTopicOrPartition.code() {
         check(&format!("topic {STATE_TOPIC}"), topic.error_code, None)?;
@@ -172,16 +169,13 @@ impl Open {
     }
 
     fn abort(&self, cluster: &mut Cluster) -> Result<()> {
-        let topic = WritableTxnMarkerTopic::default()
-            .with_name(text(&self.partition.topic).into())
-            .with_partition_indexes(vec![self.partition.index]);
-        let marker = WritableTxnMarker::default()
-            .with_producer_id(self.producer_id.into())
-            .with_producer_epoch(self.producer_epoch as i16)
-            .with_coordinator_epoch(self.coordinator_epoch.max(0))
-            .with_transaction_result(false)
-            .with_topics(vec![topic]);
-        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        let request = requests::write_abort_marker(
+            &self.partition.topic,
+            self.partition.index,
+            self.producer_id,
+            self.producer_epoch as i16,
+            self.coordinator_epoch.max(0),
+        );
         // A second attempt could end the producer's next transaction.
         cluster.ask_leaders_once(
             std::slice::from_ref(&self.partition),

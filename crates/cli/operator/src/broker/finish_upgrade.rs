@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use kafka_client::{Client, check, text};
-use kafka_protocol::messages::UpdateFeaturesRequest;
-use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_client::{Client, check, requests};
 use model::level;
 use serde::Serialize;
 
@@ -32,8 +30,7 @@ struct Level {
 
 pub(crate) fn run(args: &Args) -> Outcome {
     let newest = i16::try_from(level::NEWEST).unwrap_or(i16::MAX);
-    let update = FeatureUpdateKey::default().with_feature(text(level::FEATURE)).with_max_version_level(newest);
-    let request = UpdateFeaturesRequest::default().with_timeout_ms(TIMEOUT_MS).with_feature_updates(vec![update]);
+    let request = requests::update_feature(level::FEATURE, newest).with_timeout_ms(TIMEOUT_MS);
     let raise = |client: &mut Client, only_check| {
         let response = client.call(&request.clone().with_validate_only(only_check))?;
         check("cannot raise the metadata level", response.error_code, response.error_message.as_ref())

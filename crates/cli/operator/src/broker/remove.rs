@@ -5,8 +5,7 @@
 
 use std::fmt;
 
-use kafka_client::{Client, check};
-use kafka_protocol::messages::UnregisterBrokerRequest;
+use kafka_client::{Client, check, requests};
 use metadata::image::DRAINING;
 use serde::Serialize;
 use units::count;
@@ -72,7 +71,7 @@ fn finish(client: &mut Client, broker: i32, patience: &Patience) -> Result<(), F
         if Survey::take_current(client)?.broker(broker).is_none() {
             return Ok(());
         }
-        let response = client.call(&UnregisterBrokerRequest::default().with_broker_id(broker.into()))?;
+        let response = client.call(&requests::unregister_broker(broker))?;
         check(&format!("cannot remove broker {broker}"), response.error_code, response.error_message.as_ref())
     })
 }

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use kafka_client::{Client, check};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use kafka_protocol::messages::AddRaftVoterRequest;
 use serde::Serialize;
 use units::count;
 use uuid::Uuid;
@@ -79,8 +79,7 @@ fn accept_voters(client: &mut Client, node: i32) -> Result<(), Failure> {
 }
 
 fn addition(node: i32, directory_id: Uuid) -> AddRaftVoterRequest {
-    let request = AddRaftVoterRequest::default().with_cluster_id(None).with_timeout_ms(TIMEOUT_MS);
-    request.with_voter_id(node).with_voter_directory_id(directory_id)
+    requests::add_voter(node, directory_id).with_timeout_ms(TIMEOUT_MS)
 }
 
 /// In ascending order.
@@ -102,8 +101,7 @@ pub(crate) fn set_vote(client: &mut Client, node: i32, votes: bool) -> Result<()
             check("cannot add the voter", response.error_code, response.error_message.as_ref())?;
         }
         (true, false) => {
-            let request = RemoveRaftVoterRequest::default().with_cluster_id(None);
-            let response = client.call(&request.with_voter_id(node).with_voter_directory_id(directory_id))?;
+            let response = client.call(&requests::remove_voter(node, directory_id))?;
             check("cannot remove the voter", response.error_code, response.error_message.as_ref())?;
         }
         (true, true) | (false, false) => {}

@@ -11,9 +11,7 @@ use std::time::{Duration, Instant};
 
 use config::topic::loss::{self, LostOffsets, parse_offsets, show_offsets};
 use extensions::damage::{DamagedOffsets, OUTCOME_WARNING};
-use kafka_client::{Client, check, text};
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_client::{Client, check, requests};
 use serde::Serialize;
 
 use super::list::describe;
@@ -112,15 +110,8 @@ fn is_covered(offsets: &Range<i64>, by: &[Range<i64>]) -> bool {
 fn accept(client: &mut Client, partition: &Partition, offsets: &[Range<i64>]) -> Result<(), Failure> {
     let element = |offsets: &Range<i64>| LostOffsets { partition: partition.partition, offsets: offsets.clone() };
     let list: Vec<String> = offsets.iter().map(|offsets| element(offsets).to_string()).collect();
-    let config = AlterableConfig::default()
-        .with_name(text(loss::NAME))
-        .with_config_operation(APPEND)
-        .with_value(Some(text(&list.join(","))));
-    let topic = AlterConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(&partition.topic))
-        .with_configs(vec![config]);
-    let response = client.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![topic]))?;
+    let request = requests::alter_config((TOPIC_RESOURCE, &partition.topic), APPEND, loss::NAME, Some(&list.join(",")));
+    let response = client.call(&request)?;
     response
         .responses
         .iter()

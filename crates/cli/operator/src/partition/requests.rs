@@ -1,11 +1,10 @@
 //! The requests that begin and cancel moves.
 
 use kafka_client::cluster::only;
-use kafka_client::{Client, check, text};
+use kafka_client::{Client, check, requests, text};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest};
 
 use crate::Failure;
 use crate::survey::Partition;
@@ -40,10 +39,7 @@ pub(super) fn assign(client: &mut Client, changes: &[(&Partition, Option<&[i32]>
 /// Chooses the data directory on the `broker`. That fails for a passing reason while the broker lacks the replica, but
 /// the broker remembers the choice.
 pub(super) fn place(broker: &mut Client, of: &Partition, path: &str) -> Result<(), Failure> {
-    let topic =
-        AlterReplicaLogDirTopic::default().with_name(text(&of.topic).into()).with_partitions(vec![of.partition]);
-    let directory = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![topic]);
-    let response = broker.call(&AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]))?;
+    let response = broker.call(&requests::move_to_log_dir(path, &of.topic, &[of.partition]))?;
     let code = only(only(response.results)?.partitions)?.error_code;
     let what = format!("cannot move {} to {path}", of.name());
     let why = match ResponseError::try_from_code(code) {

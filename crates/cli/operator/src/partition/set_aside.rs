@@ -9,9 +9,9 @@ use std::fmt;
 use bytes::Bytes;
 use extensions::SET_ASIDE_TAG;
 use extensions::set_aside::{AsideCommand, SetAside};
-use kafka_client::{Client, check_allowed};
+use kafka_client::{Client, check_allowed, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
+use kafka_protocol::messages::AlterReplicaLogDirsRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use units::size;
@@ -79,9 +79,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
 }
 
 fn list(client: &Client, survey: &Survey) -> Result<Listing, Failure> {
-    let request = DescribeLogDirsRequest::default()
-        .with_topics(Some(Vec::new()))
-        .with_unknown_tagged_field(SET_ASIDE_TAG, Bytes::new());
+    let request = requests::describe_log_dirs_without_replicas().with_unknown_tagged_field(SET_ASIDE_TAG, Bytes::new());
     let mut listing = Listing { directories: Vec::new(), silent_brokers: Vec::new() };
     for broker in &survey.brokers {
         let response = match broker.fenced {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_client::cluster::{Cluster, Of, Partition};
-use kafka_client::{RETRY_PAUSE, check, text};
+use kafka_client::{RETRY_PAUSE, check, requests, text};
 use kafka_protocol::ResponseError::{self, FencedMemberEpoch, GroupIdNotFound, UnknownMemberId};
 use kafka_protocol::messages::share_group_heartbeat_response::TopicPartitions;
 use kafka_protocol::messages::{GroupId, ShareGroupHeartbeatRequest};
@@ -42,11 +42,9 @@ struct Heartbeats {
 impl Member {
     pub(super) fn join(cluster: &Cluster, group: &str, topics: &[String]) -> Result<Member> {
         // Kafka's leaders parse the id.
-        let (group, id) = (GroupId(text(group)), text(&URL_SAFE_NO_PAD.encode(Uuid::new_v4())));
-        let request = ShareGroupHeartbeatRequest::default()
-            .with_group_id(group.clone())
-            .with_member_id(id.clone())
-            .with_subscribed_topic_names(Some(topics.iter().map(|it| text(it).into()).collect()));
+        let id = text(&URL_SAFE_NO_PAD.encode(Uuid::new_v4()));
+        let topics = Vec::from_iter(topics.iter().map(String::as_str));
+        let request = requests::join_share_group(group, &id, &topics);
         let mut heartbeats =
             Heartbeats { cluster: cluster.twin(), request, assignment: Vec::new(), pause: RETRY_PAUSE };
         let assignment = heartbeats.send()?.unwrap_or_default();
@@ -59,7 +57,7 @@ impl Member {
             }
             heartbeats.leave();
         });
-        Ok(Member { group, id, assignment, changes, thread: Some((stay, thread)) })
+        Ok(Member { group: requests::group_id(group), id, assignment, changes, thread: Some((stay, thread)) })
     }
 
     /// Takes the newest assignment, or fails if a heartbeat has.

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_client::cluster::{Cluster, Partition, by_topic};
-use kafka_client::{Client, Failure, check};
+use kafka_client::{Client, Failure, check, requests};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::share_fetch_response::PartitionData;
-use kafka_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareFetchRequest};
+use kafka_protocol::messages::{GroupId, ShareFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
@@ -77,15 +77,9 @@ impl Session {
             |it| FetchPartition::default().with_partition_index(it.index),
             |name, all| FetchTopic::default().with_topic_id(self.topic_ids[name.as_str()]).with_partitions(all),
         );
-        let request = ShareFetchRequest::default()
-            .with_group_id(Some(self.group.clone()))
-            .with_member_id(Some(self.member_id.clone()))
-            .with_share_session_epoch(self.session_epoch)
+        let request = requests::share_fetch(&self.group, &self.member_id, self.session_epoch, records_max)
             .with_max_wait_ms(wait.as_millis() as i32)
-            .with_min_bytes(1)
             .with_max_bytes(RESPONSE_BYTES_MAX)
-            .with_max_records(records_max)
-            .with_batch_size(records_max)
             .with_share_acquire_mode(if self.leader.supports_version::<ShareFetchRequest>(2) {
                 RECORD_LIMIT
             } else {
@@ -119,11 +113,8 @@ impl Session {
                 .with_topic_id(self.topic_ids[&run[0].partition.topic])
                 .with_partitions(partitions.collect())
         });
-        let request = ShareAcknowledgeRequest::default()
-            .with_group_id(Some(self.group.clone()))
-            .with_member_id(Some(self.member_id.clone()))
-            .with_share_session_epoch(self.session_epoch)
-            .with_topics(topics.collect());
+        let request =
+            requests::share_acknowledge(&self.group, &self.member_id, self.session_epoch).with_topics(topics.collect());
         let response = self.leader.call_held(self.throttle, &request)?;
         self.on_response(response.throttle_time_ms);
         check_session(WHAT, response.error_code, response.error_message.as_ref())?;

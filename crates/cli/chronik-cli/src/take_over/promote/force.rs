@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 
 use extensions::import::SOURCE;
 use kafka_client::cluster::{Cluster, Each, Partition};
-use kafka_client::{check, text};
-use kafka_protocol::messages::WriteTxnMarkersRequest;
-use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_client::{check, requests};
 use model::ProducerId;
 use operator::{Consent, Failure, Outcome, note};
 use serde_json::json;
@@ -116,15 +114,13 @@ fn open_transactions(here: &mut Cluster, partitions: &[Partition]) -> Result<Vec
 
 impl Open {
     fn abort(&self, here: &mut Cluster) -> Result<()> {
-        let topic = WritableTxnMarkerTopic::default()
-            .with_name(text(&self.partition.topic).into())
-            .with_partition_indexes(vec![self.partition.index]);
-        let marker = WritableTxnMarker::default()
-            .with_producer_id(self.producer_id.into())
-            .with_producer_epoch(self.producer_epoch)
-            .with_coordinator_epoch(i32::MAX)
-            .with_topics(vec![topic]);
-        let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
+        let request = requests::write_abort_marker(
+            &self.partition.topic,
+            self.partition.index,
+            self.producer_id,
+            self.producer_epoch,
+            i32::MAX,
+        );
         let aborted = here.ask_leaders(std::slice::from_ref(&self.partition), |leader, _| {
             let results =
                 leader.call(&request)?.markers.into_iter().flat_map(|it| it.topics).flat_map(|it| it.partitions);

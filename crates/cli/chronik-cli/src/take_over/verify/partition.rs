@@ -7,10 +7,8 @@ use std::ops::Range;
 use std::slice;
 
 use kafka_client::cluster::{Cluster, Partition, only};
-use kafka_client::{check, text};
+use kafka_client::{check, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use operator::Failure;
 use takeover::compare::{Comparison, Fetched, Report, Side};
@@ -121,17 +119,10 @@ fn read_all(clusters: &mut Clusters, partition: &Partition, comparison: &mut Com
 
 /// `None`: the offset is out of range, or a quota has left the partition out.
 fn fetch(cluster: &mut Cluster, partition: &Partition, offset: i64) -> Result<Option<PartitionData>> {
-    let place = FetchPartition::default()
-        .with_partition(partition.index)
-        .with_fetch_offset(offset)
-        .with_partition_max_bytes(FETCH_BYTES_MAX);
-    let request = FetchRequest::default()
+    let request = requests::fetch(&partition.topic, partition.index, offset, FETCH_BYTES_MAX)
         .with_isolation_level(Isolation::Committed as i8)
         .with_min_bytes(1)
-        .with_max_wait_ms(cluster.timeout_ms() / 2)
-        .with_topics(vec![
-            FetchTopic::default().with_topic(text(&partition.topic).into()).with_partitions(vec![place]),
-        ]);
+        .with_max_wait_ms(cluster.timeout_ms() / 2);
     let answers = cluster.ask_leaders(slice::from_ref(partition), |leader, _| {
         let response = leader.call_in(4..=FETCH_FROM_LEADER, &request)?;
         check("cannot fetch", response.error_code, None)?;

@@ -8,16 +8,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use kafka_client::group::{Member, SHARE_PROTOCOL_TYPE};
-use kafka_client::{Client, check};
+use kafka_client::{Client, check, requests};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponsePartitions;
-use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, LeaveGroupRequest, ListGroupsRequest,
-    OffsetFetchRequest,
-};
+use kafka_protocol::messages::{GroupId, LeaveGroupRequest, ListGroupsRequest, OffsetFetchRequest};
 use metadata::controller::{CONSUMER_OFFSETS, PartitionName};
 use serde::Serialize;
 
@@ -179,12 +176,11 @@ fn commits(coordinator: &mut Client, group: &GroupId) -> Result<Commits, Failure
 /// LeaveGroup removes members of either protocol.
 fn remove_members(coordinator: &mut Client, group: &ListedGroup) -> Result<(), Failure> {
     let member = |id, instance_id| MemberIdentity::default().with_member_id(id).with_group_instance_id(instance_id);
-    let ids = vec![group.group_id.clone()];
     let members = if &*group.group_type == groups::GroupType::Consumer.name() {
-        let described = coordinator.call(&ConsumerGroupDescribeRequest::default().with_group_ids(ids))?.groups;
+        let described = coordinator.call(&requests::describe_consumer_group(&group.group_id))?.groups;
         described.into_iter().flat_map(|it| it.members).map(|it| member(it.member_id, it.instance_id)).collect()
     } else {
-        let described = coordinator.call(&DescribeGroupsRequest::default().with_groups(ids))?.groups;
+        let described = coordinator.call(&requests::describe_group(&group.group_id))?.groups;
         described.into_iter().flat_map(|it| it.members).map(|it| member(it.member_id, it.group_instance_id)).collect()
     };
     coordinator
