@@ -1,11 +1,12 @@
 //! Configs of topics and of running brokers, changed and described through the protocol.
 
+use harness::requests::ConfigResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 use crate::support::broker::Broker;
 use crate::support::load::{LIMIT, create_topic};
 use crate::support::shared;
-use crate::support::wire::{APPEND, BROKER, DELETE, Resource, SET, SUBTRACT, TOPIC, Wire, batch};
+use crate::support::wire::{APPEND, BROKER, DELETE, SET, SUBTRACT, TOPIC, Wire, batch};
 
 /// Error codes.
 const MESSAGE_TOO_LARGE: i16 = 10;
@@ -17,7 +18,7 @@ const DEFAULT: i8 = 5;
 
 /// Returns a config from a DescribeConfigs response, and the sources of its values. `None`: the response does not
 /// contain the config.
-fn describe(bootstrap: &str, of: Resource, name: &str) -> Option<(DescribeConfigsResourceResult, Vec<i8>)> {
+fn describe(bootstrap: &str, of: ConfigResource, name: &str) -> Option<(DescribeConfigsResourceResult, Vec<i8>)> {
     let config = Wire::connect(bootstrap).describe_configs(of, Some(&[name])).configs.pop()?;
     let sources = config.synonyms.iter().map(|synonym| synonym.source).collect();
     Some((config, sources))

@@ -12,8 +12,7 @@ mod internal;
 mod share_lag;
 mod stored;
 
-use kafka_protocol::messages::{DescribeGroupsRequest, FindCoordinatorRequest, GroupId};
-use kafka_protocol::protocol::StrBytes;
+use harness::requests;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
@@ -158,8 +157,7 @@ fn await_moment(moment: Moment, cluster: &Cluster, group: &Group, mut come_or_go
             return coordinator;
         }
     };
-    let id = GroupId(StrBytes::from_string(group.name().to_owned()));
-    let request = DescribeGroupsRequest::default().with_groups(vec![id]);
+    let request = requests::describe_group(group.name());
     // The new coordinator does not know that a member left just before the last kill, and waits for it until its
     // session ends.
     eventually(LIMIT * 4, "the group rebalances", || {
@@ -182,8 +180,7 @@ fn await_moment(moment: Moment, cluster: &Cluster, group: &Group, mut come_or_go
 }
 
 fn coordinator(cluster: &Cluster, group: &str) -> i32 {
-    let key = StrBytes::from_string(group.to_owned());
-    let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![key]);
+    let request = requests::find_group_coordinators(&[group]);
     eventually(LIMIT, "the group has a coordinator", || {
         let found = cluster[1].connect().try_ask(&request, 4)?;
         let node = found.coordinators[0].node_id.0;

@@ -1,10 +1,12 @@
 //! The broker's log: its levels change at run time, and it explains ignored settings and clients that are too old.
 
+use harness::requests::{self, ConfigResource};
+
 use crate::support::broker::{Broker, Options};
 use crate::support::clients::run_tool;
-use crate::support::wire::{APPEND, BROKER_LOGGER, DELETE, Resource, SET, alter_config_request};
+use crate::support::wire::{APPEND, BROKER_LOGGER, DELETE, SET};
 
-const LOGGERS: Resource = (BROKER_LOGGER, "1");
+const LOGGERS: ConfigResource = (BROKER_LOGGER, "1");
 const INVALID_CONFIG: i16 = 40;
 const INVALID_REQUEST: i16 = 42;
 
@@ -43,14 +45,15 @@ fn a_log_level_applies_at_once_and_until_the_restart() {
 fn a_refused_or_only_validated_log_level_changes_nothing() {
     let broker = Broker::start();
     let mut wire = broker.connect();
-    let valid = || alter_config_request(LOGGERS, SET, "root", "WARN");
+    let valid = || requests::alter_config(LOGGERS, SET, "root", Some("WARN"));
     for (operation, logger, level, code) in [
         (SET, "kafka.server", "WARN", INVALID_CONFIG),
         (SET, "storage", "LOUD", INVALID_CONFIG),
         (APPEND, "storage", "WARN", INVALID_REQUEST),
         (SET, "root", "ERROR", INVALID_REQUEST),
     ] {
-        let (mut request, mut wrong) = (valid(), alter_config_request(LOGGERS, operation, logger, level));
+        let mut request = valid();
+        let mut wrong = requests::alter_config(LOGGERS, operation, logger, Some(level));
         request.resources[0].configs.append(&mut wrong.resources[0].configs);
         assert_eq!(wire.ask(&request, 1).responses[0].error_code, code, "{logger}={level}");
     }

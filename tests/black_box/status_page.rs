@@ -6,7 +6,7 @@ mod groups;
 mod tabs;
 
 use harness::broker::ADMIN_OFFSET;
-use kafka_protocol::messages::FindCoordinatorRequest;
+use harness::requests;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT};
@@ -28,7 +28,7 @@ fn await_healthy(browser: &Browser, summary: &str) {
 
 /// Commits an offset for partition 0, and returns the group's coordinator.
 fn commit_offset(cluster: &Cluster, group: &str, topic: &str, offset: i64) -> i32 {
-    let find = FindCoordinatorRequest::default().with_key(group.to_owned().into());
+    let find = requests::find_group_coordinator(group);
     eventually(LIMIT, "the offset is committed", || {
         let node = Some(cluster[1].connect().ask(&find, 3)).filter(|found| found.error_code == 0)?.node_id.0;
         (cluster[node].connect().commit(&commit(group, topic, 0..1, offset, "")) == 0).then_some(node)

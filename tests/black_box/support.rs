@@ -28,7 +28,6 @@ pub(crate) mod reader;
 pub(crate) mod replicas;
 pub(crate) mod reused;
 pub(crate) mod session;
-pub(crate) mod share_groups;
 pub(crate) mod share_sessions;
 pub(crate) mod share_workers;
 pub(crate) mod shared;

@@ -9,9 +9,8 @@ mod losses;
 mod mistakes;
 mod operators;
 
-use harness::requests::topic_name;
+use harness::requests::{self, EARLIEST, LATEST};
 use kafka_protocol::messages::ListOffsetsRequest;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use rdkafka::Message;
 
 use crate::support::broker::{Broker, Options};
@@ -20,9 +19,6 @@ use crate::support::wire::{batch, encode, frame};
 use crate::support::{eventually, load};
 use crate::transactions::PARTITIONS;
 
-/// The special timestamps of ListOffsets.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
@@ -75,14 +71,12 @@ fn offsets(cluster: &Cluster, topic: &str, timestamp: i64) -> Vec<i64> {
 
 /// Asks for an offset of each of the first partitions. `None` stands for an error.
 fn try_offsets(broker: &Broker, topic: &str, partitions: i32, timestamp: i64) -> Vec<Option<i64>> {
-    let partition = |index| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions((0..partitions).map(partition).collect());
-    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_timeout_ms(20_000);
+    let timestamps = (0..partitions).map(|partition| (partition, timestamp));
+    let request = requests::list_offsets_of_partitions(topic, timestamps).with_timeout_ms(20_000);
     // The library lacks version 11, which has the fields of version 10.
-    let (mut wire, mut bytes) = (broker.connect(), encode(&request.with_topics(vec![topic]), 10, 0).to_vec());
+    let mut bytes = encode(&request, 10, 0).to_vec();
     bytes[2..4].copy_from_slice(&11_i16.to_be_bytes());
+    let mut wire = broker.connect();
     wire.send_raw(&frame(&bytes)).expect("the connection is open");
     let response = wire.receive::<ListOffsetsRequest>(10, 0);
     response.topics[0].partitions.iter().map(|it| (it.error_code == 0).then_some(it.offset)).collect()

@@ -5,8 +5,8 @@ pub(crate) mod steady;
 use std::time::Duration;
 
 use harness::process::Process;
-use harness::requests::text;
-use kafka_protocol::messages::{FindCoordinatorRequest, ProduceRequest};
+use harness::requests;
+use kafka_protocol::messages::ProduceRequest;
 use rdkafka::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
@@ -108,7 +108,7 @@ fn a_first_batch_waits_for_a_slow_coordinator_as_long_as_its_request_allows() {
     const STALL: Duration = Duration::from_millis(3500);
     let state = ["transaction.state.log.num.partitions=1", "transaction.state.log.replication.factor=1"];
     let cluster = Cluster::with(&[&state[..], &["broker.session.timeout.ms=30000"]].concat());
-    let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("shop"));
+    let find = requests::find_transaction_coordinator("shop");
     let coordinator = eventually(LIMIT, "the id has a coordinator", || {
         let found = cluster[1].connect().ask(&find, 3);
         (found.error_code == 0).then_some(found.node_id.0)

@@ -1,8 +1,8 @@
 //! Undoing the deletion of a topic, by the commands of docs/operate/topics.md.
 
-use harness::requests::metadata;
+use harness::requests::{self, metadata};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{DescribeLogDirsRequest, FetchRequest};
+use kafka_protocol::messages::FetchRequest;
 use serde_json::json;
 
 use crate::support::broker::{Broker, Options};
@@ -69,7 +69,7 @@ fn clients_cannot_reach_a_deleted_topic_and_its_successor_inherits_nothing() {
     let mut by_id = metadata("", false);
     by_id.topics.iter_mut().flatten().for_each(|topic| (topic.name, topic.topic_id) = (None, id));
     assert_eq!(wire.ask(&by_id, 12).topics[0].error_code, unknown);
-    let stored = wire.ask(&DescribeLogDirsRequest::default().with_topics(None), 4).results.remove(0).topics;
+    let stored = wire.ask(&requests::describe_log_dirs(), 4).results.remove(0).topics;
     assert!(stored.iter().all(|topic| topic.name.as_str() != "t"), "{stored:?}");
     eventually(LIMIT, "its metrics go", || broker.scrape().keys().all(|it| !it.contains("topic=\"t\"")).then_some(()));
     eventually(LIMIT, "its offsets go", || (wire.committed("g", "t") == Ok(-1)).then_some(()));

@@ -13,9 +13,8 @@
 use std::process::Command;
 use std::time::Duration;
 
-use harness::requests::text;
+use harness::requests;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::FindCoordinatorRequest;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::clients::succeed;
@@ -92,7 +91,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     }
     if !has_transactions {
         // The earlier build would serve aborted records, so there must be none while a broker can go back to it.
-        let find = FindCoordinatorRequest::default().with_key_type(1).with_key(text("shop"));
+        let find = requests::find_transaction_coordinator("shop");
         assert_eq!(cluster[1].connect().ask(&find, 3).error_code, ResponseError::CoordinatorNotAvailable.code());
     }
     let page = Manual::open(&bootstrap);

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use harness::requests::{create_topic, metadata, topic_name};
+use harness::requests::{self, create_topic, metadata, topic_name};
 use harness::wire::{decode, encode};
+use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::Request;
 use net::frame::FrameReader;
 use net::stream::WriteHalf;
@@ -58,11 +57,9 @@ impl Producer {
 
     /// Sends one request, with a batch for each of the next partitions in turn.
     pub(crate) async fn produce(&mut self, batches: usize) {
-        let part = |index| PartitionProduceData::default().with_index(index).with_records(Some(self.batch.clone()));
         let indexes = self.end_offsets.keys().cycle().skip(self.sent_batches % self.end_offsets.len());
-        let parts = indexes.take(batches).copied().map(part).collect();
-        let topic = TopicProduceData::default().with_name(topic_name(TOPIC)).with_partition_data(parts);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
+        let request = requests::produce_to_partitions(TOPIC, indexes.take(batches).copied(), -1, &self.batch)
+            .with_timeout_ms(30_000);
         for part in self.connection.ask(&request, VERSION).await.responses.remove(0).partition_responses {
             assert_eq!(part.error_code, 0);
             self.end_offsets.insert(part.index, part.base_offset + 1);

@@ -7,11 +7,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chronik::cli::{self, Action};
-use harness::requests::{create_topic, topic_name};
+use harness::requests::{self, create_topic};
 use harness::wire::{Wire, encode};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::Request;
 use records::batch::{BatchBuilder, NewRecord};
 
@@ -75,15 +72,10 @@ fn requests_stay_cheap() {
         ("large", 500_000, 1, [[36.0, 1.05, 16.0], [17.0, 0.0, 6.0], [26.0, 0.0, 12.0]]),
     ] {
         wire.ask(&create_topic(topic, 1, 1, &[("retention.ms", "-1")]), 7).expect("it is answered");
-        let partition = PartitionProduceData::default().with_records(Some(batch(bytes)));
-        let data = TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![partition]);
-        let produce = ProduceRequest::default().with_acks(-1).with_timeout_ms(60_000).with_topic_data(vec![data]);
+        let produce = requests::produce(topic, 0, -1, batch(bytes)).with_timeout_ms(60_000);
         check(format!("{topic} produce"), cost(&mut wire, &produce, count, bytes), produced);
         for (age, offset, most) in [("newest", ROUNDS * count - 1, newest), ("oldest", 0, oldest)] {
-            let partition =
-                FetchPartition::default().with_fetch_offset(offset as i64).with_partition_max_bytes(bytes as i32 + 100);
-            let asked = FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
-            let fetch = FetchRequest::default().with_topics(vec![asked]);
+            let fetch = requests::fetch(topic, 0, offset as i64, bytes as i32 + 100);
             let records =
                 wire.ask(&fetch, VERSION).expect("it is answered").responses.remove(0).partitions.remove(0).records;
             assert!(records.is_some_and(|records| records.len() > bytes), "all batches were stored");

@@ -5,13 +5,14 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::Duration;
 
+use harness::requests;
 use kafka_protocol::messages::MetadataRequest;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::create_topic;
-use crate::support::wire::{PRODUCE_VERSION, batch, encode, frame, produce_request};
+use crate::support::wire::{PRODUCE_VERSION, batch, encode, frame};
 
 /// A thread of a broker that does not run until this is dropped.
 struct Halted(libc::pid_t);
@@ -93,7 +94,8 @@ fn produces_without_acks_do_not_pile_up_for_a_blocked_shard() {
     let records = batch(&[&vec![7; 500_000]]);
     assert_eq!(broker.connect().produce_to_all("t", 2, &records), Some(2));
     assert_eq!(broker.scrape()["chronik_cross_shard_calls_total"], 1.0);
-    let request = |partition| frame(&encode(&produce_request("t", partition, 0, records.clone()), PRODUCE_VERSION, 0));
+    let request =
+        |partition| frame(&encode(&requests::produce("t", partition, 0, records.clone()), PRODUCE_VERSION, 0));
     let megabyte = [request(0), request(1)].concat();
     // The first connection belongs to the first shard.
     let _halted = Halted::new(&broker, "shard-1");
@@ -107,8 +109,8 @@ fn more_requests_than_the_controller_can_take_cost_no_broker_its_leaderships() {
     create_topic(&cluster.bootstrap(), "t", 3, &[]);
     let forwarding = cluster.controller(&NODES) % 3 + 1;
     let epochs = || Vec::from_iter(cluster.metadata(forwarding).topics[0].partitions.iter().map(|it| it.leader_epoch));
-    let (before, mut request) = (epochs(), crate::support::wire::grow_request("t").with_validate_only(true));
-    request.topics[0].count = 10_000;
+    let before = epochs();
+    let request = requests::create_partitions("t", 10_000).with_validate_only(true);
     runtime::raise_limits();
     let mut wires = Vec::from_iter((0..1_100).map(|_| cluster[forwarding].connect()));
     for wire in &mut wires {

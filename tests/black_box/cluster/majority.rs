@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use harness::requests;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::MetadataRequest;
 
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
@@ -39,7 +39,7 @@ fn the_last_broker_of_three_keeps_answering_new_clients() {
     eventually(LIMIT, "it has no controller", || (!cluster[last].is_ready()).then_some(()));
     let begun = Instant::now();
     while begun.elapsed() < TIME {
-        let answer = Wire::connect(&address).try_ask(&MetadataRequest::default().with_topics(None), 12);
+        let answer = Wire::connect(&address).try_ask(&requests::metadata_of_all_topics(), 12);
         assert!(answer.is_some(), "no metadata after {:?}", begun.elapsed());
         assert_eq!(produce(1), 0);
         assert!(!stored(&address, "t", 0).is_empty());

@@ -5,7 +5,7 @@ mod duplicates;
 mod recovery;
 mod voters;
 
-use kafka_protocol::messages::{BrokerId, ElectLeadersRequest, UnregisterBrokerRequest};
+use harness::requests;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
@@ -22,7 +22,7 @@ fn assert_refused(broker: &mut Broker, reason: &str) {
 }
 
 fn unregister(cluster: &Cluster, via: i32, node: i32) -> (i16, String) {
-    let response = cluster[via].connect().ask(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(node)), 0);
+    let response = cluster[via].connect().ask(&requests::unregister_broker(node), 0);
     (response.error_code, response.error_message.map(|text| text.to_string()).unwrap_or_default())
 }
 
@@ -109,7 +109,7 @@ fn the_only_copy_survives_the_loss_of_its_metadata_and_a_start_without_its_disk(
     assert_refused(&mut cluster[node], "no longer a member");
     std::fs::remove_dir_all(data_dir.join("metadata")).expect("it was there");
     cluster.launch(&[node]);
-    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    let unclean = requests::elect_unclean_leaders();
     cluster[other].connect().ask(&unclean.with_timeout_ms(25_000), 2);
     assert_eq!(load::read_all(&cluster.bootstrap(), "single", 0).len(), 1);
 }
@@ -125,7 +125,7 @@ fn an_unclean_election_does_not_let_an_empty_disk_replace_the_records_of_another
     cluster.produce(first, "pair", 0, -1, b"lost");
     cluster.wipe(first);
     cluster.launch(&[second, first]);
-    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    let unclean = requests::elect_unclean_leaders();
     cluster[second].connect().ask(&unclean.with_timeout_ms(25_000), 2);
     cluster.await_in_sync(&NODES);
     assert_eq!(load::read_all(&cluster.bootstrap(), "pair", 0).len(), 1);

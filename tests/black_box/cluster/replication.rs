@@ -1,8 +1,7 @@
 //! Replication across three brokers: records are acknowledged once all in-sync replicas have flushed them.
 
-use harness::requests::topic_name;
+use harness::requests::{self, LATEST};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 
@@ -12,10 +11,7 @@ use crate::support::load::create_topic;
 use crate::support::pump::Pump;
 use crate::support::replicas::log_files;
 use crate::support::trimmer::Trimmer;
-use crate::support::wire::{batch, fetch_request, produce_request};
-
-/// The special timestamp with which ListOffsets requests the latest offset.
-const LATEST: i64 = -1;
+use crate::support::wire::{batch, fetch_request};
 
 /// Produces one record to partition 0 through one broker.
 fn produce(cluster: &Cluster, node: i32, topic: &str, acks: i16) -> PartitionProduceResponse {
@@ -27,9 +23,7 @@ fn produce(cluster: &Cluster, node: i32, topic: &str, acks: i16) -> PartitionPro
 fn leader(cluster: &Cluster, node: i32, topic: &str) -> i32 {
     eventually(LIMIT, "the leader of a partition leads it", || {
         let leads = cluster.leader(node, topic, 0)?;
-        let partition = ListOffsetsPartition::default().with_timestamp(LATEST);
-        let asked = ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
-        let request = ListOffsetsRequest::default().with_topics(vec![asked]);
+        let request = requests::list_offsets(topic, 0, LATEST).with_replica_id(0.into());
         let response = cluster[leads].connect().ask::<ListOffsetsRequest>(&request, 7);
         (response.topics[0].partitions[0].error_code == 0).then_some(leads)
     })
@@ -53,7 +47,7 @@ fn a_new_topic_accepts_acks_all_at_once_and_other_brokers_name_its_leader() {
     });
     eventually(LIMIT, "it knows the topic", || cluster.topics(other).contains(&"t".to_owned()).then_some(()));
     let not_leader = ResponseError::NotLeaderOrFollower.code();
-    let request = produce_request("t", 0, -1, batch(&[b"value"]));
+    let request = requests::produce("t", 0, -1, batch(&[b"value"]));
     let response = cluster[other].connect().ask::<ProduceRequest>(&request, 10);
     let partition = &response.responses[0].partition_responses[0];
     assert_eq!((partition.error_code, partition.current_leader.leader_id.0), (not_leader, leads));

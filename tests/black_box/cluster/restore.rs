@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kafka_protocol::messages::ElectLeadersRequest;
+use harness::requests;
 use kafka_protocol::records::RecordBatchDecoder;
 
 use crate::support::cluster::{Backup, Cluster, LIMIT, NODES};
@@ -166,8 +166,7 @@ fn a_follower_keeps_committed_records_until_an_unclean_election_makes_it_the_lea
     let mut cluster = with_two_histories();
     eventually(LIMIT, "broker 2 is unfenced", || (cluster.metadata(3).brokers.len() == 3).then_some(()));
     assert!(cluster[1].stop(LIMIT).success());
-    let request =
-        ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None).with_timeout_ms(10_000);
+    let request = requests::elect_unclean_leaders().with_timeout_ms(10_000);
     eventually(LIMIT, "broker 2 leads", || {
         cluster[3].connect().try_ask(&request, 2)?;
         (cluster.leader(3, TOPIC, 0) == Some(2)).then_some(())

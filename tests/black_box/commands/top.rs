@@ -2,7 +2,7 @@
 
 use extensions::LOAD_TAG;
 use extensions::load::Answer;
-use kafka_protocol::messages::DescribeClusterRequest;
+use harness::requests;
 use serde_json::Value;
 
 use super::pipes::{broker, run, says};
@@ -17,7 +17,7 @@ fn top(broker: &Broker, flags: &str, exit_code: i32) -> Value {
 
 fn load(broker: &Broker) -> Answer {
     let question = r#"{"counters": true, "busiest": {}}"#;
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(LOAD_TAG, question.into());
+    let request = requests::describe_cluster_extension(LOAD_TAG, question);
     serde_json::from_slice(&broker.connect().ask(&request, 1).unknown_tagged_fields[&LOAD_TAG]).expect("it is valid")
 }
 

@@ -1,5 +1,6 @@
 //! A fetch session whose records were delivered before a compaction, and are fetched after it.
 
+use harness::requests;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use records::batch::{self, BatchBuilder, NewRecord};
 
@@ -9,7 +10,7 @@ use crate::support::eventually;
 use crate::support::load::LIMIT;
 use crate::support::session::{LONG_MS, Session, Told, total};
 use crate::support::transactional_ids::{Instance, codes};
-use crate::support::wire::{FETCH_VERSION, Wire, fetch_request, produce_request};
+use crate::support::wire::{FETCH_VERSION, Wire, fetch_request};
 
 fn batch_of(record: NewRecord<'_>) -> BatchBuilder {
     let now_ms = std::time::UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64;
@@ -32,7 +33,7 @@ fn compact_while(wire: &mut Wire, is_stored: impl Fn(&PartitionData) -> bool) {
 fn write(wire: &mut Wire, producer: &Instance, sequence: i32, value_bytes: usize) {
     eventually(LIMIT, "a transaction is open", || (codes(&wire.ask(&producer.add("t", &[0]), 3)) == [0]).then_some(()));
     let batch = producer.make_transactional(keyed_batch(value_bytes), sequence);
-    let request = produce_request("t", 0, -1, batch).with_transactional_id(Some(producer.name.clone()));
+    let request = requests::produce("t", 0, -1, batch).with_transactional_id(Some(producer.name.clone()));
     assert_eq!(wire.ask(&request, 9).responses[0].partition_responses[0].error_code, 0);
 }
 

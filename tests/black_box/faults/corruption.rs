@@ -5,12 +5,13 @@ use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
+use harness::requests;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 
 use crate::support::broker::Broker;
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic};
-use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, fetch_request, produce_request};
+use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, fetch_request};
 
 const TOPIC: &str = "t";
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
@@ -34,8 +35,8 @@ fn fill(broker: &Broker, partitions: usize) -> Vec<usize> {
     let mut wire = broker.connect();
     let batches: Vec<Bytes> = VALUES.iter().map(|value| batch(&[value])).collect();
     for (number, batch) in batches.iter().enumerate() {
-        let requests = (0..partitions).map(|partition| produce_request(TOPIC, index(partition), -1, batch.clone()));
-        let requests: Vec<ProduceRequest> = requests.collect();
+        let produce = |partition| requests::produce(TOPIC, index(partition), -1, batch.clone());
+        let requests: Vec<ProduceRequest> = (0..partitions).map(produce).collect();
         let ids: Vec<i32> = requests.iter().map(|request| wire.send(request, PRODUCE_VERSION)).collect();
         let codes: Vec<i16> =
             ids.into_iter().map(|id| code(&wire.receive::<ProduceRequest>(PRODUCE_VERSION, id))).collect();

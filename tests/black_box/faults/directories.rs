@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Instant;
 
-use kafka_protocol::messages::ElectLeadersRequest;
+use harness::requests;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT};
@@ -106,7 +106,7 @@ fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal
 
     fs::remove_dir_all(&second).expect("ours");
     broker.launch();
-    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    let unclean = requests::elect_unclean_leaders();
     let results = broker.connect().ask(&unclean, 2).replica_election_results;
     let codes = Vec::from_iter(results.iter().flat_map(|it| &it.partition_result).map(|it| it.error_code));
     assert_eq!(codes, vec![83; held.len()], "the disk may only be unmounted");

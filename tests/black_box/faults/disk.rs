@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest};
+use harness::requests;
+use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::eventually;
@@ -11,7 +12,7 @@ use crate::support::load::{
     LIMIT, Record, create_topic, delete_topic, offsets, produce, read, read_all, reader, try_produce,
 };
 use crate::support::pump::Pump;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
+use crate::support::wire::{PRODUCE_VERSION, Wire, batch};
 
 const MIB: u64 = 1 << 20;
 
@@ -175,7 +176,7 @@ fn a_broker_stopped_during_a_disk_stall_closes_its_connections_without_the_disk(
     let mut broker = Broker::start_with(image.hold(Options::default()));
     create_topic(&broker.bootstrap(), "t", 1, &[]);
     let mut wire = broker.connect();
-    let produce = produce_request("t", 0, -1, batch(&[b"x"]));
+    let produce = requests::produce("t", 0, -1, batch(&[b"x"]));
     assert_eq!(wire.ask(&produce, PRODUCE_VERSION).responses[0].partition_responses[0].error_code, 0);
     let stall = image.stall();
     wire.set_limit(Duration::from_millis(300));
@@ -201,7 +202,7 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
     let mut broker = Broker::start_with(image.hold(Options::default().shards(1)));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
-    let produce = produce_request("t", 0, -1, batch(&[&[7; 1_000_000]]));
+    let produce = requests::produce("t", 0, -1, batch(&[&[7; 1_000_000]]));
     std::thread::scope(|scope| {
         let stall = image.stall();
         for _ in 0..12 {
@@ -223,7 +224,7 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
         for _ in 0..5 {
             let mut wire = Wire::connect(&bootstrap);
             assert_eq!(wire.ask(&ApiVersionsRequest::default(), 0).error_code, 0);
-            assert_eq!(wire.ask(&MetadataRequest::default().with_topics(None), 9).topics.len(), 1);
+            assert_eq!(wire.ask(&requests::metadata_of_all_topics(), 9).topics.len(), 1);
         }
         drop(stall);
     });

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kafka_protocol::messages::FindCoordinatorRequest;
+use harness::requests;
 
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
@@ -124,7 +124,7 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
     assert!(cluster[3].stop(LIMIT).success());
     cluster[3].launch();
     cluster.elect_preferred(3, "old");
-    let find = FindCoordinatorRequest::default().with_key("group".into());
+    let find = requests::find_group_coordinator("group");
     let found =
         eventually(LIMIT, "the group has a coordinator", || Some(leader.ask(&find, 3)).filter(|it| it.error_code == 0));
     let mut coordinator = Wire::to_coordinator(&cluster[found.node_id.0].bootstrap(), "group");

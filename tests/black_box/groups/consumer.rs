@@ -1,6 +1,6 @@
 //! Groups with KIP-848's protocol (`group.protocol=consumer`): real clients, group configs, and bad input.
 
-use harness::requests::{text, topic_name};
+use harness::requests::{self, text, topic_name};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListConfigResourcesRequest, ListGroupsRequest,
@@ -12,7 +12,7 @@ use super::{PARTITIONS, PAUSE, QUICK, coordinator, rounds};
 use crate::support::broker::{Broker, Options};
 use crate::support::clients::run_tool;
 use crate::support::cluster::Cluster;
-use crate::support::heartbeats::{join, join_by_regex, steady};
+use crate::support::heartbeats::{join, join_by_regex};
 use crate::support::load::{LIMIT, Record, create_topic, produce};
 use crate::support::members::Group;
 use crate::support::pump::Pump;
@@ -166,9 +166,9 @@ fn bad_requests_get_kafkas_errors_and_change_nothing() {
     let epoch = wire.ask(&joining("m").with_instance_id(Some(text("i"))), 1).member_epoch;
     let before = wire.describe_consumer_group(&group);
     for (request, code) in [
-        (steady(&group, "m", epoch + 1), FENCED_MEMBER_EPOCH),
-        (steady(&group, "stranger", epoch), UNKNOWN_MEMBER_ID),
-        (steady(&group, "m", -3), INVALID_REQUEST),
+        (requests::consumer_group_heartbeat(&group, "m", epoch + 1), FENCED_MEMBER_EPOCH),
+        (requests::consumer_group_heartbeat(&group, "stranger", epoch), UNKNOWN_MEMBER_ID),
+        (requests::consumer_group_heartbeat(&group, "m", -3), INVALID_REQUEST),
         (joining(""), INVALID_REQUEST),
         (joining("n").with_rebalance_timeout_ms(-1), INVALID_REQUEST),
         (joining("n").with_rebalance_timeout_ms(-1).with_topic_partitions(None), FENCED_MEMBER_EPOCH),

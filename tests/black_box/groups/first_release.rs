@@ -3,11 +3,12 @@
 use std::fs;
 
 use cluster::raft_log::record::{HeaderBytes, RECORD_ALIGN, RecordHeader};
+use harness::requests;
 
 use super::coordinator;
 use crate::support::broker::Broker;
 use crate::support::cluster::{Cluster, LIMIT};
-use crate::support::commits::{OFFSETS, commit, fetch};
+use crate::support::commits::{OFFSETS, commit};
 use crate::support::eventually;
 use crate::support::load::{Record, create_topic, produce, read_all};
 
@@ -47,7 +48,8 @@ fn a_user_topic_named_consumer_offsets_is_renamed_and_keeps_its_records() {
             assert!(read == records, "partition {partition} is whole");
         }
         let found = eventually(LIMIT, "the group is loaded", || {
-            let found = cluster[coordinator(cluster, "g")].connect().try_ask(&fetch("g", KEPT), 5)?;
+            let found =
+                cluster[coordinator(cluster, "g")].connect().try_ask(&requests::fetch_offsets("g", KEPT, &[0]), 5)?;
             (found.error_code == 0).then(|| found.topics[0].partitions[0].committed_offset)
         });
         assert_eq!(found, 42);

@@ -1,6 +1,6 @@
 //! What each API that names a topic does to `__consumer_offsets` and to compacted topics.
 
-use harness::requests::{delete_topic, metadata, text, topic_name};
+use harness::requests::{self, delete_topic, metadata, text, topic_name};
 use kafka_protocol::ResponseError::{
     InvalidConfig, InvalidRecord, InvalidRequest, InvalidTopicException, PolicyViolation, UnknownTopicOrPartition,
 };
@@ -10,7 +10,7 @@ use kafka_protocol::messages::{GroupId, OffsetDeleteRequest};
 use crate::support::broker::{Broker, Options};
 use crate::support::commits::{OFFSETS, commit};
 use crate::support::load::{LIMIT, Record, create_topic, offsets, produce, read_all};
-use crate::support::wire::{APPEND, DELETE, SET, SUBTRACT, TOPIC, Wire, batch, grow_request, replace_configs_request};
+use crate::support::wire::{APPEND, DELETE, SET, SUBTRACT, TOPIC, Wire, batch, replace_configs_request};
 
 /// A broker on which group `g` has committed offset 7 for topic `t`.
 fn start() -> (Broker, Wire) {
@@ -27,7 +27,7 @@ fn produce_without_key(wire: &mut Wire, topic: &str) -> i16 {
 }
 
 fn grow(wire: &mut Wire, topic: &str) -> i16 {
-    wire.ask(&grow_request(topic), 3).results[0].error_code
+    wire.ask(&requests::create_partitions(topic, 2), 3).results[0].error_code
 }
 
 fn delete(wire: &mut Wire, topic: &str) -> i16 {

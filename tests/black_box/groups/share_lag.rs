@@ -1,9 +1,10 @@
 //! The lag of a share group, which its coordinator computes from the offsets of leaders on all brokers.
 
+use harness::requests;
+
 use super::coordinator;
 use crate::support::cluster::{Cluster, LIMIT};
 use crate::support::eventually;
-use crate::support::share_groups::{alter, offsets};
 
 #[test]
 fn the_lag_comes_from_every_leader_and_is_unknown_without_one() {
@@ -15,11 +16,12 @@ fn the_lag_comes_from_every_leader_and_is_unknown_without_one() {
     }
     let node = coordinator(&cluster, "g");
     let mut wire = cluster[node].connect();
-    eventually(LIMIT, "the group exists", || (wire.ask(&alter("g", "t", 0..6, 1), 0).error_code == 0).then_some(()));
+    let start = requests::alter_share_offsets("g", "t", (0..6).map(|partition| (partition, 1)));
+    eventually(LIMIT, "the group exists", || (wire.ask(&start, 0).error_code == 0).then_some(()));
     let mut await_lags_without = |dead: Option<i32>| {
         let lags = (0..).zip(&leaders).map(|(lag, leader)| if Some(*leader) == dead { -1 } else { lag });
         eventually(LIMIT, "each partition has its lag", || {
-            let topic = wire.ask(&offsets("g", None), 1).groups[0].topics.pop()?;
+            let topic = wire.ask(&requests::describe_all_share_offsets("g"), 1).groups[0].topics.pop()?;
             topic.partitions.iter().map(|it| it.lag).eq(lags.clone()).then_some(())
         });
     };
@@ -28,7 +30,7 @@ fn the_lag_comes_from_every_leader_and_is_unknown_without_one() {
     cluster.kill(&[other]);
     await_lags_without(Some(other));
 
-    let mut repeated = offsets("g", Some("t"));
+    let mut repeated = requests::describe_share_offset("g", "t", 0);
     repeated.groups[0].topics.iter_mut().flatten().for_each(|topic| topic.partitions.push(0));
     repeated.groups.extend_from_within(..);
     let groups = wire.ask(&repeated, 1).groups;

@@ -5,19 +5,15 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::groups::record::Key;
-use harness::requests::text;
+use harness::requests::{self, text};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use kafka_protocol::messages::{
-    DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest, DescribeLogDirsRequest, GroupId,
-    ListGroupsRequest, TopicName,
-};
+use kafka_protocol::messages::{DeleteTopicsRequest, ListGroupsRequest, TopicName};
 use rdkafka::message::{Message, OwnedMessage};
 
 use super::coordinator;
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::Cluster;
-use crate::support::commits::{OFFSETS, commit, fetch};
+use crate::support::commits::{OFFSETS, commit};
 use crate::support::eventually;
 use crate::support::load::{LIMIT, create_topic, offsets, reader};
 use crate::support::wire::Wire;
@@ -41,8 +37,7 @@ fn start(cleaner_backoff_ms: u32) -> (Broker, Wire) {
 }
 
 fn log_bytes(wire: &mut Wire) -> i64 {
-    let topic = DescribableLogDirTopic::default().with_topic(TopicName(text(OFFSETS))).with_partitions(vec![0]);
-    let response = wire.ask(&DescribeLogDirsRequest::default().with_topics(Some(vec![topic])), 2);
+    let response = wire.ask(&requests::describe_log_dirs_of(OFFSETS, &[0]), 2);
     response.results[0].topics[0].partitions[0].partition_size
 }
 
@@ -62,7 +57,7 @@ fn the_log_is_compacted_even_if_a_group_is_larger_than_a_batch() {
     broker.launch();
     let mut wire = Wire::to_coordinator(&broker.bootstrap(), "large");
     assert_eq!([wire.committed("idle", "t"), wire.committed("large", "t")], [Ok(7), Ok(31)]);
-    let all = wire.ask(&fetch("large", "t").with_topics(None), 5);
+    let all = wire.ask(&requests::fetch_all_offsets("large"), 5);
     let found: Vec<i64> = all.topics[0].partitions.iter().map(|partition| partition.committed_offset).collect();
     assert_eq!(found, [[31; 100], [1; 100], [1; 100]].concat());
 }
@@ -72,7 +67,7 @@ fn a_reader_of_the_log_keeps_its_place_and_finds_the_tombstones() {
     let (mut broker, mut wire) = start(100);
     ["idle", "deleted"].iter().for_each(|group| assert_eq!(wire.commit(&commit(group, "t", 0..1, 7, "")), 0));
     let (_, place) = offsets(&broker.bootstrap(), OFFSETS, 0);
-    let delete = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("deleted"))]);
+    let delete = requests::delete_group("deleted");
     assert_eq!(wire.ask(&delete, 2).results[0].error_code, 0);
     (0..15).for_each(|offset| assert_eq!(wire.commit(&commit("busy", "t", 0..HUNDRED, offset, &note())), 0));
     eventually(LIMIT * 2, "6 MB are compacted", || (log_bytes(&mut wire) < 3_000_000).then_some(()));
@@ -172,7 +167,7 @@ fn groups_can_be_read_while_too_few_replicas_are_in_sync() {
     assert_eq!([wire.committed("g", "t"), wire.committed("new", "t")], [Ok(7), Ok(-1)]);
     let listed = wire.ask(&ListGroupsRequest::default(), 4);
     assert_eq!((listed.error_code, listed.groups.len()), (0, 1));
-    let described = wire.ask(&DescribeGroupsRequest::default().with_groups(vec![GroupId(text("g"))]), 5);
+    let described = wire.ask(&requests::describe_group("g"), 5);
     assert_eq!((described.groups[0].error_code, described.groups[0].group_state.as_str()), (0, "Empty"));
 
     cluster[follower].signal(libc::SIGCONT);

@@ -1,8 +1,6 @@
 //! Imported logs and what deletes, moves or searches their records.
 
-use harness::requests::topic_name;
-use kafka_protocol::messages::ListOffsetsRequest;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use harness::requests::{self, EARLIEST, LATEST};
 
 use super::*;
 use crate::support::image::Image;
@@ -11,15 +9,11 @@ use crate::support::replicas::segment_files;
 use crate::support::store::{Store, await_reported};
 use crate::support::wire::{BROKER, SET, batch};
 
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
 const STORAGE_ERROR: i16 = 56;
 
 fn offset(wire: &mut Wire, topic: &str, timestamp: i64) -> i64 {
-    let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    let request = requests::list_offsets(topic, 0, timestamp);
     eventually(LIMIT, "the leader lists the offset", || {
         let found = wire.ask(&request, 8).topics.remove(0).partitions.remove(0);
         (found.error_code == 0).then_some(found.offset)

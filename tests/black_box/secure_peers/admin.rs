@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use harness::broker::ADMIN_OFFSET;
-use kafka_protocol::messages::CreateAclsRequest;
+use harness::requests;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 
 use super::stranger::tls;
@@ -98,7 +98,7 @@ fn all_routes_but_the_probes_need_https_a_password_and_an_acl() {
         .with_host("127.0.0.1".into())
         .with_operation(8)
         .with_permission_type(3);
-    let created = broker.login("admin").ask(&CreateAclsRequest::default().with_creations(vec![describes_cluster]), 3);
+    let created = broker.login("admin").ask(&requests::create_acls([describes_cluster]), 3);
     assert_eq!(created.results[0].error_code, 0);
     eventually(LIMIT, "the ACL admits alice", || {
         (status(&https(&broker, "/stoppable", &alice)) == "200").then_some(())

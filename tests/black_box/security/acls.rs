@@ -1,7 +1,6 @@
 //! How ACLs combine, and what a response leaves out. `rules` has the ACLs of each API.
 
 use harness::requests::{self, text, topic_name};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::*;
 use uuid::Uuid;
@@ -96,7 +95,7 @@ fn the_allowed_parts_of_a_request_proceed() {
         rows
     };
 
-    let [mut produce, second] = ["other", "hers"].map(|topic| produce_request(topic, 0, -1, batch(&[b"value"])));
+    let [mut produce, second] = ["other", "hers"].map(|topic| requests::produce(topic, 0, -1, batch(&[b"value"])));
     produce.topic_data.extend(second.topic_data);
     let rows = alice.ask(&produce, PRODUCE_VERSION).responses.into_iter();
     assert_eq!(
@@ -111,7 +110,7 @@ fn the_allowed_parts_of_a_request_proceed() {
     assert_eq!(sorted(rows.map(|row| (row.topic.to_string(), row.partitions[0].error_code)).collect()), expected);
 
     eventually(LIMIT, "groups are served", || {
-        alice.ask(&FindCoordinatorRequest::default().with_key(text("hers")), 3);
+        alice.ask(&requests::find_group_coordinator("hers"), 3);
         alice.committed("hers", "hers").ok()
     });
     let [mut commit, second] = ["other", "hers"].map(|topic| commits::commit("hers", topic, 0..1, 1, ""));
@@ -146,11 +145,11 @@ fn responses_show_only_what_the_acls_allow() {
         expected
     );
     assert_eq!(alice.ask(&of_cluster, 2).cluster_authorized_operations, 0, "not without Describe");
-    alice.ask(&FindCoordinatorRequest::default().with_key(text("hers")), 3);
+    alice.ask(&requests::find_group_coordinator("hers"), 3);
     eventually(LIMIT, "the group has an offset", || {
         (admin.commit(&commits::commit("hers", "hers", 0..1, 0, "")) == 0).then_some(())
     });
-    let of_group = DescribeGroupsRequest::default().with_groups(vec![text("hers").into()]);
+    let of_group = requests::describe_group("hers");
     let described = alice.ask(&of_group.with_include_authorized_operations(true), 5);
     assert_eq!(described.groups[0].authorized_operations, bits(&[Delete, Describe]));
 
@@ -170,10 +169,11 @@ fn responses_show_only_what_the_acls_allow() {
 fn an_unknown_topic_is_called_unknown_only_by_id_or_with_describe() {
     let (_broker, mut admin, mut alice) = start(&[], &[]);
     let id = Uuid::new_v4();
-    let by_id = MetadataRequestTopic::default().with_name(None).with_topic_id(id);
-    let described = alice.ask(&MetadataRequest::default().with_topics(Some(vec![by_id])), 12);
-    let (mut produce, mut fetch) = (produce_request("", 0, -1, batch(&[b"value"])), fetch_request("", [0], 0, 1));
-    (produce.topic_data[0].topic_id, fetch.topics[0].topic_id) = (id, id);
+    let described = alice.ask(&requests::metadata_by_id(id), 12);
+    let mut produce = requests::produce("", 0, -1, batch(&[b"value"]));
+    produce.topic_data[0].topic_id = id;
+    let mut fetch = fetch_request("", [0], 0, 1);
+    fetch.topics[0].topic_id = id;
     let produced = alice.ask(&produce, 13).responses[0].partition_responses[0].error_code;
     let fetched = alice.ask(&fetch, 13).responses[0].partitions[0].error_code;
     assert_eq!([described.topics[0].error_code, produced, fetched], [UNKNOWN_TOPIC_ID; 3]);
@@ -191,10 +191,10 @@ fn a_denied_batch_is_not_written_whatever_the_request_says() {
     // CVE-2018-17196: the batch is transactional, and the request has no transactional id.
     assert_eq!(alice.produce("hers", 0, -1, Instance::unknown("id").batch(0, b"value")).error_code, TRANSACTION_DENIED);
 
-    alice.send(&produce_request("hers", 0, 0, batch(&[b"value"])), PRODUCE_VERSION);
+    alice.send(&requests::produce("hers", 0, 0, batch(&[b"value"])), PRODUCE_VERSION);
     assert_eq!(alice.produce("hers", 0, -1, batch(&[b"value"])).base_offset, 1);
     // With acks=0 there is no response, so only the end of the connection can tell the producer.
-    alice.send(&produce_request("other", 0, 0, batch(&[b"value"])), PRODUCE_VERSION);
+    alice.send(&requests::produce("other", 0, 0, batch(&[b"value"])), PRODUCE_VERSION);
     assert!(alice.is_closed());
     assert_eq!(admin.produce("other", 0, -1, batch(&[b"value"])).base_offset, 0);
 }
@@ -205,7 +205,7 @@ fn a_regex_matches_only_the_topics_that_the_member_may_describe() {
     let mut acls = vec![allow("alice", Read, Group, "g"), allow("alice", Describe, Topic, "t-open")];
     admin.set_acls("alice", &acls);
     eventually(LIMIT, "the group is served", || {
-        admin.ask(&FindCoordinatorRequest::default().with_key(text("g")), 3);
+        admin.ask(&requests::find_group_coordinator("g"), 3);
         (alice.ask(&heartbeats::join_by_regex("g", "m", "t-.*"), 1).error_code == 0).then_some(())
     });
     let mut await_topics = |expected: &[&str]| {
@@ -223,7 +223,7 @@ fn only_those_who_may_describe_the_cluster_learn_its_busiest_users() {
     use extensions::LOAD_TAG;
     let (broker, mut admin, mut alice) = start(&[], &[]);
     let question = r#"{"busiest": {"rows": 9}}"#;
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(LOAD_TAG, question.into());
+    let request = requests::describe_cluster_extension(LOAD_TAG, question);
     let denied = alice.ask(&request, 1);
     assert!(denied.error_code != 0 && denied.unknown_tagged_fields.is_empty());
     admin.set_acls("alice", &[allow("alice", Describe, Cluster, CLUSTER)]);
@@ -240,7 +240,7 @@ fn only_those_who_may_alter_the_cluster_reach_the_store() {
     use kafka_protocol::ResponseError::{ClusterAuthorizationFailed, InvalidRequest};
     const RESTORE_TAG: i32 = 10_090;
     let (_broker, mut admin, mut alice) = start(&[], &[]);
-    let search = DescribeClusterRequest::default().with_unknown_tagged_field(RESTORE_TAG, "malformed".into());
+    let search = requests::describe_cluster_extension(RESTORE_TAG, "malformed");
     let mut restore = requests::create_topic("hers", 1, 1, &[]);
     restore.topics[0].unknown_tagged_fields.insert(RESTORE_TAG, "malformed".into());
     let denied = [ClusterAuthorizationFailed.code(), TOPIC_DENIED];
@@ -257,13 +257,10 @@ fn the_right_to_create_a_topic_does_not_bring_a_deleted_one_back() {
     let id = admin.create_topic("secret", 1, 1).topic_id;
     assert_eq!(admin.write_code("secret"), 0);
     assert_eq!(admin.ask(&requests::delete_topic("secret"), 5).responses[0].error_code, 0);
-    let wanted = create_topics_request::CreatableTopic::default().with_name(topic_name("hers")).with_num_partitions(0);
-    let wanted = wanted.with_unknown_tagged_field(DELETED_TAG, id.as_bytes().to_vec().into());
-    let undelete = CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(30_000);
-    let purged = delete_topics_request::DeleteTopicState::default().with_name(None).with_topic_id(id);
-    let purge = DeleteTopicsRequest::default().with_topics(vec![purged]);
+    let undelete = requests::create_topic_from("hers", 0, DELETED_TAG, id.as_bytes().to_vec()).with_timeout_ms(30_000);
+    let purge = requests::delete_topic_by_id(id).with_timeout_ms(0);
     let purge = purge.with_unknown_tagged_field(DELETED_TAG, Vec::new().into());
-    let describe = |tag| DescribeClusterRequest::default().with_unknown_tagged_field(tag, Vec::new().into());
+    let describe = |tag| requests::describe_cluster_extension(tag, Vec::new());
 
     let hers = allow("alice", All, Topic, "hers");
     admin.set_acls("alice", std::slice::from_ref(&hers));
@@ -281,7 +278,7 @@ fn the_right_to_create_a_topic_does_not_bring_a_deleted_one_back() {
 fn a_repeated_group_does_not_reveal_the_offsets_of_a_hidden_topic() {
     let (_broker, mut admin, mut alice) = start(&[], &["hidden"]);
     eventually(LIMIT, "the offset is committed", || {
-        admin.ask(&FindCoordinatorRequest::default().with_key(text("c")), 3);
+        admin.ask(&requests::find_group_coordinator("c"), 3);
         (admin.commit(&commits::commit("c", "hidden", 0..1, 0, "")) == 0).then_some(())
     });
     admin.set_acls("alice", &[allow("alice", Describe, Group, "*")]);

@@ -1,6 +1,7 @@
 //! The audit log says who has done what, in one JSON object a line.
 
-use kafka_protocol::messages::{MetadataRequest, WriteTxnMarkersRequest};
+use harness::requests;
+use kafka_protocol::messages::WriteTxnMarkersRequest;
 use serde_json::Value;
 
 use super::rig::{ACLS, SASL, Secured};
@@ -38,7 +39,7 @@ fn logins_denials_changes_and_first_uses_are_recorded_also_after_a_rotation() {
     let deny = allow("alice", Write, Topic, "forbidden").with_permission_type(DENY);
     admin.set_acls("alice", &[allow("alice", Write, Topic, "hers"), deny]);
     (0..20).for_each(|_| assert_eq!(alice.write_code("hers"), 0));
-    assert_eq!(alice.ask(&MetadataRequest::default().with_topics(None), 12).topics.len(), 1);
+    assert_eq!(alice.ask(&requests::metadata_of_all_topics(), 12).topics.len(), 1);
     assert_eq!(alice.write_code("forbidden"), TOPIC_DENIED);
 
     let by_alice = [("principal", "User:alice"), ("listener", "CLIENTS"), ("address", "127.0.0.1")];

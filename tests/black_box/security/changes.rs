@@ -4,8 +4,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use harness::requests;
-use kafka_protocol::messages::AlterUserScramCredentialsRequest;
-use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
 
 use super::rig::{ACLS, Files, SASL, Secured, password, start_cluster};
 use crate::support::access::Kind::Topic;
@@ -55,8 +53,7 @@ fn a_password_that_the_file_has_replaced_can_be_deleted() {
     broker.login("admin").create_user("carol", "lost");
     restart_with(&mut broker, &["admin", "carol"]);
     let mechanism = upsert_user("carol", "lost").upsertions[0].mechanism;
-    let deletion = ScramCredentialDeletion::default().with_name("carol".into()).with_mechanism(mechanism);
-    let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+    let request = requests::delete_scram_credential("carol", mechanism);
     assert_eq!(broker.login("admin").ask(&request, 0).results[0].error_code, 0);
     restart_with(&mut broker, &["admin"]);
     assert_eq!(broker.connect().try_login("carol", "lost"), Some(LOGIN_FAILED));

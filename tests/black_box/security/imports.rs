@@ -12,7 +12,7 @@ use crate::support::access::{CLUSTER, CLUSTER_DENIED, TOPIC_DENIED, allow};
 use crate::support::broker::Broker;
 use crate::support::cluster::LIMIT;
 use crate::support::imports::{IMPORTING, LONG_AGO_MS, batch_at};
-use crate::support::wire::{PRODUCE_VERSION, SET, TOPIC, batch, produce_request, replace_configs_request};
+use crate::support::wire::{PRODUCE_VERSION, SET, TOPIC, batch, replace_configs_request};
 
 #[test]
 fn an_import_needs_alter_on_the_cluster_and_write_on_the_topic_and_is_recorded_once() {
@@ -57,5 +57,5 @@ fn imports_do_not_count_towards_the_quota_of_producers() {
         let response = broker.connect().ask(&target.import([(0, offset..offset + 1, batch)]), 13);
         assert_eq!((response.responses[0].partition_responses[0].error_code, response.throttle_time_ms), (0, 0));
     }
-    assert!(wire.ask(&produce_request("ordinary", 0, -1, batch(&[&value])), PRODUCE_VERSION).throttle_time_ms > 0);
+    assert!(wire.ask(&requests::produce("ordinary", 0, -1, batch(&[&value])), PRODUCE_VERSION).throttle_time_ms > 0);
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::*;
 use super::rig::{Files, start_cluster};
 use crate::support::cluster::{LIMIT, NODES};
 use crate::support::eventually;
-use crate::support::wire::{Wire, batch, fetch_request, produce_request};
+use crate::support::wire::{Wire, batch, fetch_request};
 
 const LEADER_NOT_AVAILABLE: i16 = 5;
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
@@ -84,7 +84,7 @@ fn coordinators(wire: &mut Wire) -> (Addresses, bool) {
 
 /// Where Produce and Fetch send a client that has asked the wrong broker.
 fn leader_hints(wire: &mut Wire, topic: &str) -> [Addresses; 2] {
-    let produced = wire.ask(&produce_request(topic, 0, -1, batch(&[b"value"])), 10);
+    let produced = wire.ask(&requests::produce(topic, 0, -1, batch(&[b"value"])), 10);
     assert_eq!(produced.responses[0].partition_responses[0].error_code, NOT_LEADER_OR_FOLLOWER);
     let mut fetch = fetch_request("", [0], 0, 1);
     fetch.topics[0].topic_id = wire.ask(&requests::metadata(topic, false), 12).topics[0].topic_id;

@@ -1,5 +1,6 @@
 //! A connection that moves to another shard keeps its login, its encryption and the order of its requests.
 
+use harness::requests;
 use kafka_protocol::messages::ProduceRequest;
 
 use super::rig::{ACLS, Secured};
@@ -8,7 +9,7 @@ use crate::support::access::Operation::Write;
 use crate::support::access::{TOPIC_DENIED, allow};
 use crate::support::eventually;
 use crate::support::load::LIMIT;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
+use crate::support::wire::{PRODUCE_VERSION, Wire, batch};
 
 #[test]
 #[ignore = "needs cargo xtask tools"]
@@ -20,7 +21,8 @@ fn a_producer_follows_its_partition_and_notices_nothing() {
     admin.set_acls("alice", &[allow("alice", Write, Topic, "orders")]);
     let crossings = || broker.scrape()["chronik_cross_shard_calls_total"];
     for partition in [0, 1] {
-        let (request, mut offsets) = (produce_request("orders", partition, -1, batch(&[&[7; 1_500]])), 0..);
+        let request = requests::produce("orders", partition, -1, batch(&[&[7; 1_500]]));
+        let mut offsets = 0..;
         eventually(LIMIT, "no request crosses cores", || {
             let before = crossings();
             for id in [(); 50].map(|()| alice.send(&request, PRODUCE_VERSION)) {

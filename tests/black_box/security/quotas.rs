@@ -4,16 +4,14 @@
 
 use std::time::{Duration, Instant};
 
-use harness::requests;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use harness::requests::{self, QuotaEntity};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, TopicName};
+use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 
 use super::rig::{SASL, Secured};
-use crate::support::access::Entity;
 use crate::support::cluster::LIMIT;
-use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, fetch_request, produce_request};
-use crate::support::{eventually, share_groups};
+use crate::support::eventually;
+use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, fetch_request};
 
 const PRODUCE: &str = "producer_byte_rate";
 const CONSUME: &str = "consumer_byte_rate";
@@ -27,7 +25,7 @@ fn start() -> Secured {
 
 /// Produces a record of this size, and returns `throttle_time_ms`.
 fn produce(wire: &mut Wire, bytes: usize) -> i32 {
-    let response = wire.ask(&produce_request("t", 0, 1, batch(&[&vec![7; bytes]])), PRODUCE_VERSION);
+    let response = wire.ask(&requests::produce("t", 0, 1, batch(&[&vec![7; bytes]])), PRODUCE_VERSION);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     response.throttle_time_ms
 }
@@ -51,7 +49,7 @@ fn fetch(wire: &mut Wire, offset: i64, bytes_max: i32) -> (usize, i32) {
 fn the_first_matching_quota_says_who_shares_an_allowance() {
     let broker = start();
     let mut admin = broker.login("admin");
-    let quotas: [(Entity, f64); 3] = [
+    let quotas: [(QuotaEntity, f64); 3] = [
         (&[("user", Some("alice")), ("client-id", Some("urgent"))], 1e9),
         (&[("user", Some("alice"))], 1000.0),
         (&[("client-id", None)], 1000.0),
@@ -90,7 +88,7 @@ fn producers_and_consumers_are_held_to_their_rates_over_all_shards() {
     (0..RECORDS).for_each(|_| assert_eq!(produce(&mut admin, RECORD), 0));
     let with_acks = |wire: &mut Wire| (0..RECORDS).for_each(|_| _ = produce(wire, RECORD));
     let without_acks = |wire: &mut Wire| {
-        let request = produce_request("t", 0, 0, batch(&[&[7; RECORD]]));
+        let request = requests::produce("t", 0, 0, batch(&[&[7; RECORD]]));
         (0..RECORDS).for_each(|_| _ = wire.send(&request, PRODUCE_VERSION));
         // The broker answers this only after it has read the requests before it.
         assert_eq!(wire.describe_code("t"), 0);
@@ -153,11 +151,11 @@ fn a_client_that_leaves_during_a_pause_frees_its_connection_and_loses_no_request
     let mut bob = broker.login("bob");
     bob.await_quota(&user, PRODUCE, Some(100.0));
     assert!(produce(&mut bob, 500_000) > 1_000_000);
-    bob.send(&produce_request("t", 0, 0, batch(&[b"last"])), PRODUCE_VERSION);
+    bob.send(&requests::produce("t", 0, 0, batch(&[b"last"])), PRODUCE_VERSION);
     drop(bob);
     fetch(&mut admin, 1, 1000);
     // The first request of a connection waits for its turn.
-    broker.login("bob").send(&produce_request("t", 0, 0, batch(&[b"only"])), PRODUCE_VERSION);
+    broker.login("bob").send(&requests::produce("t", 0, 0, batch(&[b"only"])), PRODUCE_VERSION);
     admin.set_quota(&user, PRODUCE, None);
     fetch(&mut admin, 2, 1000);
 }
@@ -187,7 +185,7 @@ fn a_share_groups_heartbeat_earns_only_a_short_pause() {
     let mut bob = broker.login("bob");
     broker.login("admin").set_quota(&[("user", Some("bob"))], "request_percentage", Some(0.000_01));
     let pause_ms = eventually(LIMIT, "the heartbeat earns a pause", || {
-        Some(bob.ask(&share_groups::join("g", "m", &["t"]), 1).throttle_time_ms).filter(|ms| *ms > 0)
+        Some(bob.ask(&requests::join_share_group("g", "m", &["t"]), 1).throttle_time_ms).filter(|ms| *ms > 0)
     });
     assert!(pause_ms <= 1_000, "{pause_ms}");
 }
@@ -214,10 +212,9 @@ fn mutations_beyond_the_quota_are_refused_and_failed_ones_are_free() {
     assert_eq!(create("bob", creation(&["a", "t", "b"], 1), 7), (vec![0, 36, EXCEEDED], true));
     assert_eq!(create("alice", creation(&["c", "d"], 1), 5), (vec![0, 0], true), "an old version only pauses");
 
-    let more = CreatePartitionsTopic::default().with_name(name("a")).with_count(3).with_assignments(None);
-    let more = CreatePartitionsRequest::default().with_topics(vec![more]);
+    let more = requests::create_partitions("a", 3).with_timeout_ms(0);
     assert_eq!(broker.login("bob").ask(&more, 3).results[0].error_code, EXCEEDED);
-    let deletion = DeleteTopicsRequest::default().with_topic_names(vec![name("a")]);
+    let deletion = requests::delete_topic("a").with_timeout_ms(0);
     assert_eq!(broker.login("bob").ask(&deletion, 5).responses[0].error_code, EXCEEDED);
     assert_eq!(broker.login("bob").ask(&requests::metadata("automatic", true), 12).topics[0].error_code, 3);
     assert_eq!(broker.metric("chronik_mutations_refused_total"), Some(4.0));

@@ -8,6 +8,7 @@ mod link;
 
 use std::ops::{Deref, DerefMut};
 
+use harness::requests;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 
 pub(crate) use self::files::{Files, password};
@@ -153,6 +154,6 @@ impl Wire {
 
 /// The two requests of a login with PLAIN.
 pub(crate) fn plain(user: &str, password: &str) -> (SaslHandshakeRequest, SaslAuthenticateRequest) {
-    let token = SaslAuthenticateRequest::default().with_auth_bytes(format!("\0{user}\0{password}").into());
-    (SaslHandshakeRequest::default().with_mechanism("PLAIN".into()), token)
+    let token = requests::sasl_authenticate(format!("\0{user}\0{password}"));
+    (requests::sasl_handshake("PLAIN"), token)
 }

@@ -2,8 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use harness::requests::{self, text};
-use kafka_protocol::messages::{FindCoordinatorRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
+use harness::requests;
 
 use super::rig::{ACLS, Link, SASL, Secured, password};
 use crate::support::access::{Kind, LOGIN_FAILED, Operation, allow, describe_user};
@@ -60,9 +59,8 @@ fn with_secrets() -> Secured {
 /// Sends one token that the broker refuses, and returns what the broker says.
 fn refusal(broker: &Secured, mechanism: &str, token: &str) -> String {
     let mut wire = broker.connect();
-    assert_eq!(wire.ask(&SaslHandshakeRequest::default().with_mechanism(text(mechanism)), 1).error_code, 0);
-    let mut send =
-        |token: &str| wire.ask(&SaslAuthenticateRequest::default().with_auth_bytes(token.to_owned().into()), 2);
+    assert_eq!(wire.ask(&requests::sasl_handshake(mechanism), 1).error_code, 0);
+    let mut send = |token: &str| wire.ask(&requests::sasl_authenticate(token.to_owned()), 2);
     let first = send(token);
     let last = if first.error_code == 0 { send("\x01") } else { first.clone() };
     assert_eq!(last.error_code, LOGIN_FAILED, "{token:?}");
@@ -146,10 +144,10 @@ fn a_line_break_in_a_name_forges_no_line_of_a_log() {
     broker.launch();
     let connect = || Wire::connect_as(&broker.bootstrap(), NAME);
     assert_eq!(connect().try_login(NAME, "wrong"), Some(LOGIN_FAILED));
-    assert_ne!(connect().ask(&SaslHandshakeRequest::default().with_mechanism(text(NAME)), 1).error_code, 0);
+    assert_ne!(connect().ask(&requests::sasl_handshake(NAME), 1).error_code, 0);
     let mut alice = connect().logged_in("alice");
     alice.ask(&requests::metadata(NAME, true), 12);
-    alice.ask(&FindCoordinatorRequest::default().with_key(text(NAME)), 3);
+    alice.ask(&requests::find_group_coordinator(NAME), 3);
     let mut admin = connect().logged_in("admin");
     admin.set_acls(NAME, &[allow(NAME, Operation::Read, Kind::Group, NAME)]);
     admin.set_quota(&[("client-id", Some(NAME))], "producer_byte_rate", Some(1e6));

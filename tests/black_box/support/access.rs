@@ -4,11 +4,8 @@
 
 use std::num::NonZeroU32;
 
-use harness::requests::text;
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
+use harness::requests::{self, QuotaEntity, text};
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_client_quotas_request::ComponentData;
 use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::*;
@@ -83,51 +80,21 @@ pub(crate) fn describe_acls(user: &str) -> DescribeAclsRequest {
         .with_permission_type(ANY)
 }
 
-pub(crate) fn delete_acls(user: &str) -> DeleteAclsRequest {
-    let filter = DeleteAclsFilter::default()
-        .with_resource_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(Some(format!("User:{user}").into()))
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    DeleteAclsRequest::default().with_filters(vec![filter])
-}
-
 /// Gives a user a password for SCRAM-SHA-256.
 pub(crate) fn upsert_user(user: &str, password: &str) -> AlterUserScramCredentialsRequest {
     const ITERATIONS: u16 = 4096;
-    let (salt, mut salted) = (format!("salt of {user}"), vec![0; 32]);
+    let salt = format!("salt of {user}");
+    let mut salted = [0; 32];
     let iterations = NonZeroU32::new(ITERATIONS.into()).expect("not zero");
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt.as_bytes(), password.as_bytes(), &mut salted);
-    let upsertion = ScramCredentialUpsertion::default()
-        .with_name(text(user))
-        .with_mechanism(SCRAM_SHA_256)
-        .with_iterations(ITERATIONS.into())
-        .with_salt(salt.into())
-        .with_salted_password(salted.into());
-    AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
+    requests::upsert_scram_credential(user, SCRAM_SHA_256, ITERATIONS.into(), salt.as_bytes(), &salted)
 }
 
 pub(crate) fn describe_user(user: &str) -> DescribeUserScramCredentialsRequest {
     DescribeUserScramCredentialsRequest::default().with_users(Some(vec![UserName::default().with_name(text(user))]))
 }
 
-/// Whom a quota is for: `user` or `client-id`, each with a name, or with `None` for the default.
-pub(crate) type Entity<'a> = &'a [(&'a str, Option<&'a str>)];
-
-/// `None` removes the quota.
-pub(crate) fn alter_quota(entity: Entity, key: &str, value: Option<f64>) -> AlterClientQuotasRequest {
-    let part = |(kind, name): &(&str, Option<&str>)| {
-        EntityData::default().with_entity_type(text(kind)).with_entity_name(name.map(text))
-    };
-    let change = OpData::default().with_key(text(key)).with_value(value.unwrap_or(0.0)).with_remove(value.is_none());
-    let entry = EntryData::default().with_entity(entity.iter().map(part).collect()).with_ops(vec![change]);
-    AlterClientQuotasRequest::default().with_entries(vec![entry])
-}
-
-pub(crate) fn describe_quotas(entity: Entity) -> DescribeClientQuotasRequest {
+pub(crate) fn describe_quotas(entity: QuotaEntity) -> DescribeClientQuotasRequest {
     let part = |(kind, name): &(&str, Option<&str>)| {
         let component = ComponentData::default().with_entity_type(text(kind));
         component.with_match_type(i8::from(name.is_none())).with_match(name.map(text))
@@ -139,11 +106,11 @@ impl Wire {
     /// Replaces all ACLs of a user.
     pub(crate) fn set_acls(&mut self, user: &str, acls: &[AclCreation]) {
         if self.acl_count(user) > 0 {
-            assert_eq!(self.ask(&delete_acls(user), 3).filter_results[0].error_code, 0);
+            assert_eq!(self.ask(&requests::delete_acls_of_user(user), 3).filter_results[0].error_code, 0);
             eventually(LIMIT, "the ACLs are gone", || (self.acl_count(user) == 0).then_some(()));
         }
         if !acls.is_empty() {
-            let results = self.ask(&CreateAclsRequest::default().with_creations(acls.to_vec()), 3).results;
+            let results = self.ask(&requests::create_acls(acls.to_vec()), 3).results;
             assert!(results.iter().all(|result| result.error_code == 0), "{results:?}");
             eventually(LIMIT, "the ACLs are there", || (self.acl_count(user) == acls.len()).then_some(()));
         }
@@ -163,13 +130,13 @@ impl Wire {
         });
     }
 
-    pub(crate) fn set_quota(&mut self, entity: Entity, key: &str, value: Option<f64>) {
-        let result = self.ask(&alter_quota(entity, key, value), 1).entries.remove(0);
+    pub(crate) fn set_quota(&mut self, entity: QuotaEntity, key: &str, value: Option<f64>) {
+        let result = self.ask(&requests::alter_quota(entity, key, value), 1).entries.remove(0);
         assert_eq!(result.error_code, 0, "{result:?}");
         self.await_quota(entity, key, value);
     }
 
-    pub(crate) fn await_quota(&mut self, entity: Entity, key: &str, value: Option<f64>) {
+    pub(crate) fn await_quota(&mut self, entity: QuotaEntity, key: &str, value: Option<f64>) {
         eventually(LIMIT, &format!("{key} of {entity:?} is {value:?}"), || {
             let entries = self.ask(&describe_quotas(entity), 1).entries.unwrap_or_default();
             let found = entries.iter().flat_map(|entry| &entry.values).find(|found| found.key.as_str() == key);

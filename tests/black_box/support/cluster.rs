@@ -10,16 +10,14 @@ use std::ops::{Index, IndexMut, Range};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use harness::requests;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{
-    DescribeQuorumRequest, ElectLeadersRequest, ListPartitionReassignmentsRequest, MetadataRequest, MetadataResponse,
-    TopicName, describe_quorum_request, describe_quorum_response,
-};
+use kafka_protocol::messages::{ElectLeadersRequest, MetadataResponse, TopicName, describe_quorum_response};
 
 use super::broker::{Broker, Options, free_port};
 use super::clients::copy_folder;
 use super::network::Network;
-use super::wire::{batch, reassign_request};
+use super::wire::batch;
 use super::{eventually, replicas, temporary_folder};
 
 /// How long a cluster may take to reach the state that a test waits for.
@@ -122,10 +120,7 @@ impl Cluster {
 
     /// The metadata group, as the controller describes it through the broker `via`.
     pub(crate) fn quorum(&self, via: i32) -> describe_quorum_response::PartitionData {
-        let topic = describe_quorum_request::TopicData::default()
-            .with_topic_name(TopicName("__cluster_metadata".into()))
-            .with_partitions(vec![Default::default()]);
-        let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+        let request = requests::describe_quorum();
         eventually(LIMIT, "the controller answers", || {
             self[via].connect().try_ask(&request, 2)?.topics.pop()?.partitions.pop()
         })
@@ -204,7 +199,7 @@ impl Cluster {
 
     /// The cluster's metadata, as one broker returns it.
     pub(crate) fn metadata(&self, node: i32) -> MetadataResponse {
-        let request = MetadataRequest::default().with_topics(None).with_allow_auto_topic_creation(false);
+        let request = requests::metadata_of_all_topics().with_allow_auto_topic_creation(false);
         // A broker that has had no controller for some seconds closes the connection instead of answering.
         eventually(LIMIT, "the broker says what it knows", || self[node].connect().try_ask(&request, 12))
     }
@@ -338,7 +333,7 @@ impl Cluster {
 
     /// Begins a reassignment through one broker.
     pub(crate) fn reassign(&self, node: i32, topic: &str, partition: i32, target: &[i32]) {
-        let request = reassign_request(topic, partition, Some(target));
+        let request = requests::reassign(topic, partition, Some(target)).with_timeout_ms(requests::TIMEOUT_MS);
         let response = eventually(LIMIT, "the controller answers", || {
             self[node].connect().try_ask(&request, 1).filter(|response| response.error_code == 0)
         });
@@ -351,7 +346,7 @@ impl Cluster {
     }
 
     pub(crate) fn await_reassigned_within(&self, node: i32, limit: Duration) {
-        let all = ListPartitionReassignmentsRequest::default().with_topics(None);
+        let all = requests::list_reassignments();
         eventually(limit, "all reassignments are complete", || {
             self[node].connect().try_ask(&all, 0).filter(|response| response.topics.is_empty())
         });

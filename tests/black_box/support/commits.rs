@@ -2,10 +2,8 @@
 
 use std::ops::Range;
 
-use harness::requests::{text, topic_name};
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use harness::requests::{self, text};
+use kafka_protocol::messages::OffsetCommitRequest;
 
 use super::eventually;
 use super::load::LIMIT;
@@ -13,28 +11,19 @@ use super::wire::Wire;
 
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 
-/// A commit of the same offset for several partitions, by a client that is no member.
+/// A commit of the same offset for several partitions, by a client that is no member, with `note` as its metadata.
 pub(crate) fn commit(group: &str, topic: &str, partitions: Range<i32>, offset: i64, note: &str) -> OffsetCommitRequest {
-    let partition =
-        OffsetCommitRequestPartition::default().with_committed_offset(offset).with_committed_metadata(Some(text(note)));
-    let partitions = partitions.map(|index| partition.clone().with_partition_index(index)).collect();
-    let topic = OffsetCommitRequestTopic::default().with_name(topic_name(topic)).with_partitions(partitions);
-    OffsetCommitRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_generation_id_or_member_epoch(-1)
-        .with_topics(vec![topic])
-}
-
-/// Asks for the offset of partition 0.
-pub(crate) fn fetch(group: &str, topic: &str) -> OffsetFetchRequest {
-    let topic = OffsetFetchRequestTopic::default().with_name(topic_name(topic)).with_partition_indexes(vec![0]);
-    OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(Some(vec![topic]))
+    let mut request = requests::commit_offsets(group, topic, partitions.map(|partition| (partition, offset)));
+    for partition in &mut request.topics[0].partitions {
+        partition.committed_metadata = Some(text(note));
+    }
+    request
 }
 
 impl Wire {
     /// Connects to the coordinator of `group`, and waits until it has loaded the group.
     pub(crate) fn to_coordinator(bootstrap: &str, group: &str) -> Wire {
-        let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]);
+        let find = requests::find_group_coordinators(&[group]);
         eventually(LIMIT, "the group is loaded", || {
             let mut wire = Wire::connect(bootstrap);
             (wire.ask(&find, 4).coordinators[0].error_code == 0 && wire.committed(group, "t").is_ok()).then_some(wire)
@@ -49,7 +38,7 @@ impl Wire {
 
     /// The group's offset for partition 0, or the error code.
     pub(crate) fn committed(&mut self, group: &str, topic: &str) -> Result<i64, i16> {
-        let response = self.ask(&fetch(group, topic), 5);
+        let response = self.ask(&requests::fetch_offsets(group, topic, &[0]), 5);
         match response.error_code {
             0 => Ok(response.topics[0].partitions[0].committed_offset),
             code => Err(code),

@@ -8,14 +8,14 @@ use std::sync::LazyLock;
 use api::Api;
 use api::wire::shape::{self, Field, Form};
 use bytes::{BufMut, Bytes};
-use harness::requests::metadata;
-use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
+use harness::requests::{self, metadata};
+use kafka_protocol::messages::ApiKey;
 use uuid::Uuid;
 
 use super::commits::commit;
+use super::eventually;
 use super::load::{LIMIT, create_topic};
 use super::wire::{Wire, batch, frame};
-use super::{eventually, share_groups};
 
 /// The name of the topic and of the group.
 const STORED: &str = "large";
@@ -33,12 +33,12 @@ pub(crate) fn prepare(bootstrap: &str, produce: impl FnOnce(&str, &[u8])) -> Uui
         let offsets = commit(STORED, STORED, partitions, 0, &"m".repeat(4_000));
         eventually(LIMIT, "the coordinator takes them", || {
             bootstrap.split(',').map(Wire::connect).find_map(|mut wire| {
-                wire.ask(&FindCoordinatorRequest::default().with_key(STORED.into()), 3);
+                wire.ask(&requests::find_group_coordinator(STORED), 3);
                 (wire.commit(&offsets) == 0).then_some(())
             })
         });
     }
-    let offsets = share_groups::alter(SHARE_GROUP, STORED, 0..PARTITIONS, 0);
+    let offsets = requests::alter_share_offsets(SHARE_GROUP, STORED, (0..PARTITIONS).map(|partition| (partition, 0)));
     eventually(LIMIT, "the share group exists", || {
         bootstrap.split(',').any(|address| Wire::connect(address).ask(&offsets, 0).error_code == 0).then_some(())
     });

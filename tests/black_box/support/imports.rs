@@ -5,10 +5,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use extensions::IMPORT_TAG;
 use extensions::import::{SOURCE, Span};
-use harness::requests::{self, TIMEOUT_MS, topic_name};
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use harness::requests::{self, TIMEOUT_MS};
+use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{DeleteRecordsRequest, ProduceRequest};
 use model::transaction::{Marker, Outcome, Producer};
 use model::{LeaderEpoch, ProducerId};
 use records::batch::{self, BatchBuilder, NewRecord};
@@ -70,11 +69,8 @@ impl Wire {
 
     /// Follows the source's log start in partition 0. Returns the error code and the log start.
     pub(crate) fn trim(&mut self, target: Target, offset: i64) -> (i16, i64) {
-        let topic = DeleteRecordsTopic::default()
-            .with_name(topic_name(target.name))
-            .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)])
-            .with_unknown_tagged_field(IMPORT_TAG, Bytes::copy_from_slice(target.id.as_bytes()));
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let mut request = requests::delete_records(target.name, [(0, offset)]);
+        request.topics[0].unknown_tagged_fields.insert(IMPORT_TAG, Bytes::copy_from_slice(target.id.as_bytes()));
         let result = self.ask(&request, 2).topics.remove(0).partitions.remove(0);
         (result.error_code, result.low_watermark)
     }

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use kafka_protocol::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, TopicName};
+use harness::requests;
 
 use super::broker::Broker;
 use super::cluster::LIMIT;
@@ -24,7 +23,7 @@ pub(crate) struct LogDir {
 }
 
 pub(crate) fn describe(wire: &mut Wire) -> Vec<LogDir> {
-    let results = wire.ask(&DescribeLogDirsRequest::default().with_topics(None), 4).results;
+    let results = wire.ask(&requests::describe_log_dirs(), 4).results;
     let dirs = results.into_iter().map(|dir| {
         let with_bytes = |min: i64| {
             let all = dir.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
@@ -35,13 +34,6 @@ pub(crate) fn describe(wire: &mut Wire) -> Vec<LogDir> {
         LogDir { path: dir.log_dir.as_str().into(), error_code: dir.error_code, replicas, filled }
     });
     dirs.collect()
-}
-
-pub(crate) fn move_request(path: &Path, topic: &str, partitions: &[i32]) -> AlterReplicaLogDirsRequest {
-    let topic = AlterReplicaLogDirTopic::default().with_name(TopicName(topic.to_owned().into()));
-    let dir = AlterReplicaLogDir::default().with_path(path.display().to_string().into());
-    let dir = dir.with_topics(vec![topic.with_partitions(partitions.to_vec())]);
-    AlterReplicaLogDirsRequest::default().with_dirs(vec![dir])
 }
 
 impl Broker {
@@ -74,6 +66,7 @@ impl Broker {
 
     /// Asks to move a replica, and returns the error code.
     pub(crate) fn move_replica(&self, topic: &str, partition: i32, to: &Path) -> i16 {
-        self.connect().ask(&move_request(to, topic, &[partition]), 2).results[0].partitions[0].error_code
+        let request = requests::move_to_log_dir(&to.to_string_lossy(), topic, &[partition]);
+        self.connect().ask(&request, 2).results[0].partitions[0].error_code
     }
 }

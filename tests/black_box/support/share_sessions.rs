@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use harness::requests::text;
+use harness::requests::{self, text};
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
@@ -34,14 +34,8 @@ impl ShareSession {
     pub(crate) fn fetch(&mut self, added: Range<i32>, records_max: i32) -> ShareFetchRequest {
         let partitions = added.map(|index| FetchPartition::default().with_partition_index(index));
         self.next_epoch += 1;
-        ShareFetchRequest::default()
-            .with_group_id(Some(self.group.clone()))
-            .with_member_id(Some(text(MEMBER)))
-            .with_share_session_epoch(self.next_epoch - 1)
+        requests::share_fetch(&self.group, MEMBER, self.next_epoch - 1, records_max)
             .with_max_wait_ms(if records_max > 0 { 20_000 } else { 0 })
-            .with_min_bytes(1)
-            .with_max_records(records_max)
-            .with_batch_size(records_max)
             .with_topics(vec![FetchTopic::default().with_topic_id(self.topic).with_partitions(partitions.collect())])
     }
 
@@ -54,10 +48,7 @@ impl ShareSession {
         let partition = AcknowledgePartition::default().with_partition_index(partition);
         let partitions = vec![partition.with_acknowledgement_batches(batches.collect())];
         self.next_epoch += 1;
-        ShareAcknowledgeRequest::default()
-            .with_group_id(Some(self.group.clone()))
-            .with_member_id(Some(text(MEMBER)))
-            .with_share_session_epoch(self.next_epoch - 1)
+        requests::share_acknowledge(&self.group, MEMBER, self.next_epoch - 1)
             .with_topics(vec![AcknowledgeTopic::default().with_topic_id(self.topic).with_partitions(partitions)])
     }
 }

@@ -7,13 +7,10 @@ use std::io::ErrorKind;
 use std::ops::{Deref, DerefMut};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use harness::requests::{self, TIMEOUT_MS, topic_name};
-use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
+use harness::requests::{self, ConfigResource};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{BrokerId, DeleteRecordsRequest};
 use kafka_protocol::protocol::Request;
 
 pub(crate) use self::build::*;
@@ -81,7 +78,7 @@ impl Wire {
         acks: i16,
         batch: Bytes,
     ) -> Option<PartitionProduceResponse> {
-        let mut response = self.try_ask(&produce_request(topic, partition, acks, batch), PRODUCE_VERSION)?;
+        let mut response = self.try_ask(&requests::produce(topic, partition, acks, batch), PRODUCE_VERSION)?;
         Some(response.responses.remove(0).partition_responses.remove(0))
     }
 
@@ -92,7 +89,8 @@ impl Wire {
     /// Produces the same batch to the first `partitions` partitions with acks=-1. Returns how many have taken it.
     /// `None`: as for [`Self::try_ask`].
     pub(crate) fn produce_to_all(&mut self, topic: &str, partitions: i32, batch: &Bytes) -> Option<i32> {
-        let response = self.try_ask(&produce(topic, 0..partitions, -1, batch), PRODUCE_VERSION)?;
+        let response =
+            self.try_ask(&requests::produce_to_partitions(topic, 0..partitions, -1, batch), PRODUCE_VERSION)?;
         Some(response.responses[0].partition_responses.iter().map(|part| i32::from(part.error_code == 0)).sum())
     }
 
@@ -103,37 +101,29 @@ impl Wire {
 
     /// Creates a topic of one partition on these brokers.
     pub(crate) fn create_topic_on(&mut self, name: &str, replicas: &[i32], configs: &[(&str, &str)]) {
-        let mut request = requests::create_topic(name, -1, -1, configs);
-        let brokers = replicas.iter().copied().map(BrokerId).collect();
-        request.topics[0].assignments.push(CreatableReplicaAssignment::default().with_broker_ids(brokers));
+        let request = requests::create_topic_on(name, 1, replicas, configs);
         assert_eq!(self.ask(&request, 7).topics[0].error_code, 0);
     }
 
     /// Deletes the records below these offsets, one for each of the first partitions. Returns the first error code, or
     /// 0.
     pub(crate) fn delete_records(&mut self, topic: &str, offsets: &[i64]) -> i16 {
-        let partition = |(index, offset): (i32, &i64)| {
-            DeleteRecordsPartition::default().with_partition_index(index).with_offset(*offset)
-        };
-        let partitions = (0..).zip(offsets).map(partition).collect();
-        let topic = DeleteRecordsTopic::default().with_name(topic_name(topic)).with_partitions(partitions);
-        let response =
-            self.ask(&DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS), 2);
+        let response = self.ask(&requests::delete_records(topic, (0..).zip(offsets.iter().copied())), 2);
         response.topics[0].partitions.iter().map(|partition| partition.error_code).find(|code| *code != 0).unwrap_or(0)
     }
 
     /// Changes one config. Returns the error code and the error message.
-    pub(crate) fn alter_config(&mut self, of: Resource, operation: i8, name: &str, value: &str) -> (i16, String) {
-        let response = self.ask(&alter_config_request(of, operation, name, value), 1).responses.remove(0);
+    pub(crate) fn alter_config(&mut self, of: ConfigResource, operation: i8, name: &str, value: &str) -> (i16, String) {
+        let response = self.ask(&requests::alter_config(of, operation, name, Some(value)), 1).responses.remove(0);
         (response.error_code, response.error_message.unwrap_or_default().to_string())
     }
 
     /// These configs, or all of them, with their synonyms.
-    pub(crate) fn describe_configs(&mut self, of: Resource, names: Option<&[&str]>) -> DescribeConfigsResult {
-        self.ask(&describe_configs_request(of, names), 4).results.remove(0)
+    pub(crate) fn describe_configs(&mut self, of: ConfigResource, names: Option<&[&str]>) -> DescribeConfigsResult {
+        self.ask(&requests::describe_configs(of, names).with_include_synonyms(true), 4).results.remove(0)
     }
 
-    pub(crate) fn config(&mut self, of: Resource, name: &str) -> String {
+    pub(crate) fn config(&mut self, of: ConfigResource, name: &str) -> String {
         self.describe_configs(of, Some(&[name])).configs[0].value.as_ref().expect("a value").to_string()
     }
 }

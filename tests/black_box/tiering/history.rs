@@ -1,7 +1,7 @@
 //! Clients read records that only the store has, and a new disk does without them.
 
 use extensions::{LAG_TAG, lag};
-use kafka_protocol::messages::{DescribeClusterRequest, FindCoordinatorRequest};
+use harness::requests;
 use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -87,10 +87,10 @@ fn a_marker_in_the_store_is_no_record_at_which_a_group_could_stall() {
 
     let mut wire = broker.connect();
     eventually(LIMIT, "the offset is committed", || {
-        wire.ask(&FindCoordinatorRequest::default().with_key("g".into()), 3);
+        wire.ask(&requests::find_group_coordinator("g"), 3);
         (wire.commit(&commit("g", "t", 0..1, 1, "")) == 0).then_some(())
     });
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(LAG_TAG, r#"{"group":"g"}"#.into());
+    let request = requests::describe_cluster_extension(LAG_TAG, r#"{"group":"g"}"#);
     let next = eventually(LIMIT, "the leader has searched", || {
         let answer = serde_json::from_slice::<lag::Answer>(wire.ask(&request, 0).unknown_tagged_fields.get(&LAG_TAG)?);
         answer.unwrap().get("g")?.partitions[0].next

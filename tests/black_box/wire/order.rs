@@ -3,11 +3,12 @@
 use std::time::{Duration, Instant};
 
 use bytes::Buf;
+use harness::requests;
 use kafka_protocol::messages::fetch_request::FetchRequest;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest};
 
 use crate::support::shared;
-use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, encode, frame, long_poll, produce_request};
+use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, encode, frame, long_poll};
 
 #[test]
 fn an_unknown_version_of_api_versions_is_answered_as_version_0_with_the_list() {
@@ -58,7 +59,7 @@ fn produces_sent_at_once_get_their_offsets_in_order() {
     let mut wire = Wire::connect(&bootstrap);
     let two = batch(&[b"a", b"b"]);
     let ids: Vec<i32> =
-        (0..200).map(|_| wire.send(&produce_request(&topic, 0, -1, two.clone()), PRODUCE_VERSION)).collect();
+        (0..200).map(|_| wire.send(&requests::produce(&topic, 0, -1, two.clone()), PRODUCE_VERSION)).collect();
     for (n, id) in (0..).zip(ids) {
         let response = wire.receive::<ProduceRequest>(PRODUCE_VERSION, id);
         let partition = &response.responses[0].partition_responses[0];
@@ -75,7 +76,7 @@ fn requests_before_a_malformed_one_are_still_answered() {
     let at = bad.windows(4).position(|window| window == b"name").expect("it is there");
     bad[at..at + 4].fill(0xff);
     let one = batch(&[b"a"]);
-    let good = |id| frame(&encode(&produce_request(&topic, 0, -1, one.clone()), PRODUCE_VERSION, id));
+    let good = |id| frame(&encode(&requests::produce(&topic, 0, -1, one.clone()), PRODUCE_VERSION, id));
     let mut wire = Wire::connect(&bootstrap);
     wire.send_raw(&[&good(1)[..], &good(2), &good(3), &frame(&bad)].concat()).expect("open");
     for id in 1..=3 {
@@ -89,7 +90,7 @@ fn acks_0_gets_no_response() {
     let (bootstrap, topic) = shared::new_topic("silent", 1, &[]);
     let mut wire = Wire::connect(&bootstrap);
     let one = batch(&[b"a"]);
-    wire.send(&produce_request(&topic, 0, 0, one.clone()), PRODUCE_VERSION);
+    wire.send(&requests::produce(&topic, 0, 0, one.clone()), PRODUCE_VERSION);
     let id = wire.send(&ApiVersionsRequest::default(), 0);
     wire.receive::<ApiVersionsRequest>(0, id);
     assert_eq!(wire.produce(&topic, 0, -1, one).base_offset, 1);
@@ -99,7 +100,7 @@ fn acks_0_gets_no_response() {
 fn produces_to_a_missing_topic_do_not_each_delay_their_connection() {
     let (bootstrap, topic) = shared::new_topic("beside", 1, &[]);
     let (mut wire, begun) = (Wire::connect(&bootstrap), Instant::now());
-    let mut send = |topic| wire.send(&produce_request(topic, 0, -1, batch(&[b"a"])), PRODUCE_VERSION);
+    let mut send = |topic| wire.send(&requests::produce(topic, 0, -1, batch(&[b"a"])), PRODUCE_VERSION);
     let ids: Vec<_> = (0..60).flat_map(|_| [(send("never-created"), 3), (send(&topic), 0)]).collect();
     for (id, error_code) in ids {
         let response = wire.receive::<ProduceRequest>(PRODUCE_VERSION, id);

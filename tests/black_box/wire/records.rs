@@ -1,6 +1,7 @@
 //! The records inside compressed and large batches: no batch is acknowledged that consumers cannot read.
 
 use bytes::Bytes;
+use harness::requests;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use records::batch::{BatchBuilder, Compression, HEADER_BYTES, NewRecord};
@@ -9,7 +10,7 @@ use records::compression::compress;
 use crate::support::broker::{Broker, Options};
 use crate::support::load::{Record, create_topic, offsets, read_all};
 use crate::support::shared;
-use crate::support::wire::{PRODUCE_VERSION, Wire, produce_request, stored, with_right_crc};
+use crate::support::wire::{PRODUCE_VERSION, Wire, stored, with_right_crc};
 
 const MESSAGE_TOO_LARGE: i16 = 10;
 const INVALID_TIMESTAMP: i16 = 32;
@@ -37,7 +38,7 @@ fn batch_of(codec: Compression, count: usize, body: &[u8]) -> Vec<u8> {
 }
 
 fn request(topic: &str, batch: Vec<u8>) -> ProduceRequest {
-    produce_request(topic, 0, -1, Bytes::from(batch))
+    requests::produce(topic, 0, -1, batch)
 }
 
 fn send(bootstrap: &str, topic: &str, batch: Vec<u8>) -> PartitionProduceResponse {

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use harness::requests::{self, topic_name};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use harness::requests;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use kafka_protocol::messages::{ApiVersionsRequest, BrokerId, InitProducerIdRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, InitProducerIdRequest};
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::shared;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, fetch_request, frame, produce_request};
+use crate::support::wire::{PRODUCE_VERSION, Wire, batch, encode, fetch_request, frame};
 
 /// How long a test waits for a connection to be answered or closed.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -158,13 +157,10 @@ fn spoil(bootstrap: &str, body: &[u8]) {
 
 /// Returns one valid request of each kind that has length fields.
 fn requests(topic: &str) -> Vec<Bytes> {
-    let listed = ListOffsetsTopic::default().with_partitions(vec![ListOffsetsPartition::default()]);
-    let list = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_topics(vec![listed.with_name(topic_name(topic))]);
+    let list = requests::list_offsets(topic, 0, 0);
     let (fetch, metadata) = (fetch_request(topic, [0], 0, 0), requests::metadata(topic, true));
     let create = requests::create_topic(topic, 1, 1, &[]).with_validate_only(true);
-    let produce = produce_request(topic, 0, -1, batch(&[b"value"]));
+    let produce = requests::produce(topic, 0, -1, batch(&[b"value"]));
     vec![
         encode(&produce, PRODUCE_VERSION, 1),
         encode(&produce, 3, 1),

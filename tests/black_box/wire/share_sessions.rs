@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use harness::requests;
 use kafka_protocol::ResponseError::{
     InvalidRecordState, InvalidRequest, InvalidShareSessionEpoch, ShareSessionLimitReached, ShareSessionNotFound,
 };
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, ForgottenTopic};
-use kafka_protocol::messages::{ApiVersionsRequest, FindCoordinatorRequest, ShareFetchRequest};
+use kafka_protocol::messages::{ApiVersionsRequest, ShareFetchRequest};
 use uuid::Uuid;
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT};
+use crate::support::eventually;
 use crate::support::session::total;
 use crate::support::share_sessions::{ACCEPT, ShareSession, delivered};
 use crate::support::wire::{Wire, batch};
-use crate::support::{eventually, share_groups};
 
 struct Consumer {
     wire: Wire,
@@ -52,7 +53,8 @@ fn share_sessions_span_shards_and_release_their_records_when_they_end() {
     let mut admin = Wire::to_coordinator(&broker.bootstrap(), "g");
     let [ends, limits] = ["ends", "limits"].map(|name| {
         let id = admin.create_topic(name, 4, 1).topic_id;
-        assert_eq!(admin.ask(&share_groups::alter("g", name, 0..4, 0), 0).error_code, 0);
+        let start_offsets = requests::alter_share_offsets("g", name, (0..4).map(|partition| (partition, 0)));
+        assert_eq!(admin.ask(&start_offsets, 0).error_code, 0);
         assert_eq!(admin.produce_to_all(name, 4, &batch(&[b"job"])), Some(4));
         id
     });
@@ -71,7 +73,8 @@ fn a_fetch_without_room_for_records_decides_the_start_on_every_shard() {
     let broker = Broker::start_with(Options::with(&settings).shards(2));
     let mut admin = Wire::to_coordinator(&broker.bootstrap(), "g");
     let topic = admin.create_topic("t", 4, 1).topic_id;
-    assert_eq!(admin.ask(&share_groups::alter("g", "t", 0..4, -1), 0).error_code, 0);
+    let start_offsets = requests::alter_share_offsets("g", "t", (0..4).map(|partition| (partition, -1)));
+    assert_eq!(admin.ask(&start_offsets, 0).error_code, 0);
     assert_eq!(admin.produce_to_all("t", 4, &batch(&[b"before"])), Some(4));
     let mut consumer = Consumer::open(&broker, topic, 0..4);
     assert_eq!(admin.produce_to_all("t", 4, &batch(&[b"after"])), Some(4));
@@ -84,10 +87,10 @@ fn a_session_that_was_refused_decides_the_start_once_its_broker_leads() {
     cluster[1].connect().create_topic_on("t", &[2, 1], &[("retention.ms", "-1")]);
     cluster.produce(1, "t", 0, -1, b"before");
     let topic = cluster.metadata(1).topics.iter().find(|it| !it.is_internal).unwrap().topic_id;
-    let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);
+    let find = requests::find_group_coordinators(&["g"]);
     eventually(LIMIT, "the group is created", || {
         let found = cluster[1].connect().ask(&find, 4).coordinators.pop().filter(|it| it.error_code == 0)?;
-        let response = cluster[found.node_id.0].connect().ask(&share_groups::alter("g", "t", 0..1, -1), 0);
+        let response = cluster[found.node_id.0].connect().ask(&requests::alter_share_offsets("g", "t", [(0, -1)]), 0);
         (response.error_code == 0 && response.responses[0].partitions[0].error_code == 0).then_some(())
     });
     let mut consumer = Consumer::open(&cluster[1], topic, 0..1);

@@ -1,6 +1,6 @@
 //! Transactional requests that no real client sends, and settings that must not stop a coordinator.
 
-use harness::requests::text;
+use harness::requests::{self, text};
 use kafka_protocol::messages::{ProduceRequest, ProducerId};
 
 use crate::support::broker::{Broker, Options};
@@ -8,7 +8,7 @@ use crate::support::eventually;
 use crate::support::load::LIMIT;
 use crate::support::session::total;
 use crate::support::transactional_ids::{self, Instance};
-use crate::support::wire::{Wire, batch, produce_request};
+use crate::support::wire::{Wire, batch};
 
 const NOT_LEADER_OR_FOLLOWER: i16 = 6;
 const MESSAGE_TOO_LARGE: i16 = 10;
@@ -62,7 +62,7 @@ fn unusual_requests_are_answered_as_in_kafka() {
     let mut wire = Wire::to_coordinator(&broker.bootstrap(), "g");
     wire.create_topic("t", 1, 1);
     for id in ["", "id"] {
-        let ordinary = produce_request("t", 0, -1, batch(&[b"value"])).with_transactional_id(Some(text(id).into()));
+        let ordinary = requests::produce("t", 0, -1, batch(&[b"value"])).with_transactional_id(Some(text(id).into()));
         assert_eq!(codes(&mut wire, &ordinary), [0]);
     }
     let instance = wire.start_instance("id", 60_000);
@@ -72,7 +72,7 @@ fn unusual_requests_are_answered_as_in_kafka() {
     assert_eq!(wire.ask(&instance.commit_offset("", "t", 1), 5).topics[0].partitions[0].error_code, INVALID_GROUP_ID);
     let without_epoch = instance.init(1).with_transactional_id(None).with_producer_id(instance.id);
     assert_eq!(wire.ask(&without_epoch, 4).error_code, INVALID_REQUEST);
-    let described = wire.ask(&transactional_ids::describe_producers("no name", &[0]), 0);
+    let described = wire.ask(&requests::describe_producers("no name", &[0]), 0);
     assert_eq!(described.topics[0].partitions[0].error_code, INVALID_TOPIC_EXCEPTION);
 }
 

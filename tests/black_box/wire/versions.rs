@@ -11,16 +11,13 @@ mod share_sessions;
 mod transactions;
 
 use bytes::Bytes;
-use harness::requests::{self, text, topic_name};
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use harness::requests::{self, EARLIEST, LATEST, text, topic_name};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
@@ -243,8 +240,6 @@ impl Client {
     }
 
     fn list_offsets(&mut self) {
-        const LATEST: i64 = -1;
-        const EARLIEST: i64 = -2;
         const MAX_TIMESTAMP: i64 = -3;
         assert_eq!(self.offset_at(0, EARLIEST), (0, 0));
         assert_eq!(self.offset_at(0, 0), (0, 0));
@@ -268,11 +263,7 @@ impl Client {
     }
 
     fn offsets_at(&mut self, wanted: &[(i32, i64)]) -> Vec<(i16, i64)> {
-        let wanted = wanted.iter().map(|(partition, timestamp)| {
-            ListOffsetsPartition::default().with_partition_index(*partition).with_timestamp(*timestamp)
-        });
-        let topic = ListOffsetsTopic::default().with_name(self.name()).with_partitions(wanted.collect());
-        let response = self.ask(&ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]));
+        let response = self.ask(&requests::list_offsets_of_partitions(&self.name, wanted.iter().copied()));
         response.topics[0].partitions.iter().map(|found| (found.error_code, found.offset)).collect()
     }
 
@@ -401,16 +392,14 @@ impl Client {
             (0, 1 << 40, (OFFSET_OUT_OF_RANGE, -1)),
             (NO_PARTITION, 0, (UNKNOWN_TOPIC_OR_PARTITION, -1)),
         ] {
-            let wanted = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset);
-            let topic = DeleteRecordsTopic::default().with_name(self.name()).with_partitions(vec![wanted]);
-            let response = self.ask(&DeleteRecordsRequest::default().with_timeout_ms(25_000).with_topics(vec![topic]));
+            let response = self.ask(&requests::delete_records(&self.name, [(partition, offset)]));
             let result = &response.topics[0].partitions[0];
             assert_eq!((result.error_code, result.low_watermark), expected);
         }
     }
 
     fn init_producer_id(&mut self) {
-        let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(1000);
+        let request = requests::init_idempotent_producer().with_transaction_timeout_ms(1000);
         let response = self.ask(&request);
         assert_eq!((response.error_code, response.producer_epoch), (0, 0));
         assert!(response.producer_id.0 > self.producer_id, "{} after {}", response.producer_id.0, self.producer_id);
@@ -424,12 +413,7 @@ impl Client {
             (0, 1000, (UNKNOWN_LEADER_EPOCH, -1, -1)),
             (NO_PARTITION, 0, (UNKNOWN_TOPIC_OR_PARTITION, -1, -1)),
         ] {
-            let wanted = OffsetForLeaderPartition::default()
-                .with_partition(partition)
-                .with_current_leader_epoch(current_epoch)
-                .with_leader_epoch(0);
-            let topic = OffsetForLeaderTopic::default().with_topic(self.name()).with_partitions(vec![wanted]);
-            let mut request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
+            let mut request = requests::offset_for_leader_epoch(&self.name, partition, current_epoch, 0);
             if self.version >= 3 {
                 request = request.with_replica_id(BrokerId(-1));
             }

@@ -1,8 +1,7 @@
 //! `read_committed` on the wire: on a leader and on a follower, with and without a fetch session.
 
-use harness::requests::{text, topic_name};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
+use harness::requests::{self, text};
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use kafka_protocol::records::RecordBatchDecoder;
 use rdkafka::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -34,9 +33,8 @@ fn committed(node: i32, offset: i64, wait_ms: i32) -> FetchRequest {
 fn listed(broker: &Broker, isolation_level: i8) -> [i64; 2] {
     let hour_ago_ms = std::time::UNIX_EPOCH.elapsed().expect("it is past").as_millis() as i64 - 3_600_000;
     [-1, hour_ago_ms].map(|timestamp| {
-        let partitions = vec![ListOffsetsPartition::default().with_timestamp(timestamp)];
-        let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(partitions);
-        let request = ListOffsetsRequest::default().with_isolation_level(isolation_level).with_topics(vec![topic]);
+        let request =
+            requests::list_offsets(TOPIC, 0, timestamp).with_replica_id(0.into()).with_isolation_level(isolation_level);
         broker.connect().ask(&request, 6).topics[0].partitions[0].offset
     })
 }

@@ -4,11 +4,12 @@
 
 use std::time::{Duration, Instant};
 
+use harness::requests;
 use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use serde_json::json;
 
 use super::{Answer, LEADER, NEAR, TOPIC, WAIT_MS, await_serving, rack, request, start};
-use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch, produce_request};
+use crate::support::wire::{FETCH_VERSION, PRODUCE_VERSION, Wire, batch};
 
 const PAIRS: usize = 1_000;
 /// Time for a fetch to arrive and, under `safe`, to be confirmed. The consumer is waiting when the record is sent.
@@ -56,7 +57,7 @@ fn after_the_ack(producer: &mut Wire, consumer: &mut Wire, rack: &str, offset: i
 }
 
 fn to_waiting(producer: &mut Wire, consumer: &mut Wire, rack: &str, offset: i64) -> Duration {
-    let record = produce_request(TOPIC, 0, -1, batch(&[&[b'.'; 1_000]]));
+    let record = requests::produce(TOPIC, 0, -1, batch(&[&[b'.'; 1_000]]));
     let fetch_id = consumer.send(&request(rack, offset, WAIT_MS), FETCH_VERSION);
     std::thread::sleep(SETTLING);
     let sent = Instant::now();

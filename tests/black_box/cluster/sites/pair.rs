@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use harness::requests;
+use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
-use kafka_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
 
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
@@ -74,7 +75,7 @@ impl Pair {
 
     /// Connects to the coordinator that the broker `via` names, once it has loaded the group.
     pub(super) fn coordinator(&self, via: i32, group: &str) -> Wire {
-        let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![group.to_owned().into()]);
+        let find = requests::find_group_coordinators(&[group]);
         let found = eventually(LIMIT, "the group has a coordinator", || {
             self.cluster[via].connect().try_ask(&find, 4)?.coordinators.pop().filter(|it| it.error_code == 0)
         });

@@ -1,6 +1,6 @@
 //! Failovers and switches with a voter in a third site, so that the metadata survives. The brokers are on loopback.
 
-use kafka_protocol::messages::ElectLeadersRequest;
+use harness::requests;
 
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, LIMIT};
@@ -89,7 +89,7 @@ fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
     eventually(LIMIT, "only east is fenced", || (live().len() == 3 && !live().contains(&1)).then_some(()));
 
     // A failover is interrupted after its elections, and producers go on.
-    let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+    let unclean = requests::elect_unclean_leaders();
     cluster[3].connect().ask(&unclean.with_timeout_ms(25_000), 2);
     assert_eq!(cluster.leader(3, "t", 0), Some(current));
     (0..2).for_each(|_| cluster.produce(3, "t", 0, -1, b"new"));

@@ -1,10 +1,9 @@
 //! Clients that ask a broker with little memory for more partitions, groups, members and metrics than it holds.
 
 use bytes::Bytes;
-use harness::requests::{metadata, text};
+use harness::requests::{self, metadata, text};
 use kafka_protocol::ResponseError::{GroupMaxSizeReached, PolicyViolation};
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::{DeleteGroupsRequest, GroupId, JoinGroupRequest};
+use kafka_protocol::messages::{DeleteGroupsRequest, GroupId};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cgroup::Cgroup;
@@ -12,7 +11,7 @@ use crate::support::cluster::Cluster;
 use crate::support::commits::commit;
 use crate::support::eventually;
 use crate::support::load::{LIMIT, Record, create_topic, delete_topic, produce};
-use crate::support::wire::{Wire, grow_request};
+use crate::support::wire::Wire;
 
 /// The number of replicas that a broker with 256 MiB takes.
 const REPLICAS_MAX: i32 = 2_730;
@@ -55,13 +54,9 @@ fn create(wire: &mut Wire, name: &str, partitions: i32) -> (i16, String) {
 
 fn join(wire: &mut Wire, group: &str, subscription_bytes: usize) -> i16 {
     let subscription = Bytes::from(vec![0; subscription_bytes]);
-    let protocol = JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(subscription);
-    let request = JoinGroupRequest::default()
-        .with_group_id(GroupId(text(group)))
+    let request = requests::join_group(group, "consumer", "range", subscription)
         .with_session_timeout_ms(600_000)
-        .with_rebalance_timeout_ms(600_000)
-        .with_protocol_type(text("consumer"))
-        .with_protocols(vec![protocol]);
+        .with_rebalance_timeout_ms(600_000);
     wire.ask(&request, 3).error_code
 }
 
@@ -78,7 +73,7 @@ fn partitions_beyond_the_budget_are_refused_and_those_that_exist_always_open() {
     }
     assert_eq!([create(&mut wire, "large", REPLICAS_MAX - 1).0, create(&mut wire, "t", 1).0], [0, 0]);
     await_share(&broker, "partitions", 0.99..1.0);
-    assert_eq!(wire.ask(&grow_request("t"), 3).results[0].error_code, PolicyViolation.code());
+    assert_eq!(wire.ask(&requests::create_partitions("t", 2), 3).results[0].error_code, PolicyViolation.code());
     eventually(LIMIT, "the automatic creation is refused", || {
         (wire.ask(&metadata("automatic", true), 12).topics[0].error_code == PolicyViolation.code()).then_some(())
     });

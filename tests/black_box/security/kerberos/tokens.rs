@@ -4,7 +4,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-use kafka_protocol::messages::{MetadataRequest, SaslAuthenticateRequest};
+use harness::requests;
+use kafka_protocol::messages::MetadataRequest;
 use kerberos::Initiator;
 
 use super::kdc::{HOST, Kdc};
@@ -53,7 +54,7 @@ fn try_tokens(kdc: &Kdc) {
     assert_eq!(wire.create_topic("t", 1, 1).error_code, TOPIC_DENIED, "alice has become admin");
 
     // As in Kafka, a replay gets no error, because Java would give up.
-    assert!(connect().try_ask(&SaslAuthenticateRequest::default().with_auth_bytes(used.into()), 2).is_none());
+    assert!(connect().try_ask(&requests::sasl_authenticate(used), 2).is_none());
     super::await_audited(&broker, "replay");
 
     let (_, mut damaged) = begin();
@@ -66,7 +67,7 @@ fn try_tokens(kdc: &Kdc) {
         super::await_audited(&broker, reason);
     }
 
-    let oversized = SaslAuthenticateRequest::default().with_auth_bytes(vec![0x60; 600_000].into());
+    let oversized = requests::sasl_authenticate(vec![0x60; 600_000]);
     assert!(connect().try_ask(&oversized, 2).is_none());
     super::await_audited(&broker, "sasl.server.max.receive.size");
 
@@ -87,7 +88,7 @@ fn try_tokens(kdc: &Kdc) {
 }
 
 fn say(wire: &mut Wire, token: &[u8]) -> Result<Vec<u8>, i16> {
-    let response = wire.ask(&SaslAuthenticateRequest::default().with_auth_bytes(token.to_vec().into()), 2);
+    let response = wire.ask(&requests::sasl_authenticate(token.to_vec()), 2);
     if response.error_code == 0 { Ok(response.auth_bytes.into()) } else { Err(response.error_code) }
 }
 

@@ -1,8 +1,6 @@
 //! The cases of the APIs about the whole cluster, and of those that need no ACL.
 
-use harness::requests::{TIMEOUT_MS, text, topic_name};
-use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use harness::requests::{self, TIMEOUT_MS, text};
 use kafka_protocol::messages::*;
 
 use super::case::Case;
@@ -11,8 +9,6 @@ use crate::security::rig::{password, plain};
 use crate::support::access::Kind::{Cluster, Topic};
 use crate::support::access::Operation::*;
 use crate::support::access::{self, CLUSTER_DENIED};
-use crate::support::log_dirs::move_request;
-use crate::support::wire::reassign_request;
 
 // What a single broker answers to requests that are meant for several.
 const ELECTION_NOT_NEEDED: i16 = 84;
@@ -67,11 +63,11 @@ fn authenticate(call: &mut Call) -> Option<i16> {
 
 fn create_acls(call: &mut Call) -> Option<i16> {
     let acl = call.scene.acl(&call.scene.name, (Read, Topic));
-    Some(call.ask(&CreateAclsRequest::default().with_creations(vec![acl]))?.results[0].error_code)
+    Some(call.ask(&requests::create_acls([acl]))?.results[0].error_code)
 }
 
 fn delete_acls(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&access::delete_acls(&call.scene.name))?.filter_results[0].error_code)
+    Some(call.ask(&requests::delete_acls_of_user(&call.scene.name))?.filter_results[0].error_code)
 }
 
 fn describe_users(call: &mut Call) -> Option<i16> {
@@ -83,23 +79,23 @@ fn create_user(call: &mut Call) -> Option<i16> {
 }
 
 fn alter_quota(call: &mut Call) -> Option<i16> {
-    let request = access::alter_quota(&[("user", Some(&call.scene.name))], "producer_byte_rate", Some(1e6));
+    let request = requests::alter_quota(&[("user", Some(&call.scene.name))], "producer_byte_rate", Some(1e6));
     Some(call.ask(&request)?.entries[0].error_code)
 }
 
 fn describe_log_dirs(call: &mut Call) -> Option<i16> {
-    let response = call.ask(&DescribeLogDirsRequest::default().with_topics(None))?;
+    let response = call.ask(&requests::describe_log_dirs())?;
     // The first versions have no error code. Java's client takes an empty response for a refusal.
     Some(if call.version < 3 && response.results.is_empty() { CLUSTER_DENIED } else { response.error_code })
 }
 
 fn move_replica(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&move_request(&call.scene.log_dir, &call.scene.name, &[0]))?.results[0].partitions[0].error_code)
+    let request = requests::move_to_log_dir(&call.scene.log_dir.to_string_lossy(), &call.scene.name, &[0]);
+    Some(call.ask(&request)?.results[0].partitions[0].error_code)
 }
 
 fn elect_leaders(call: &mut Call) -> Option<i16> {
-    let topic = TopicPartitions::default().with_topic(call.scene.topic()).with_partitions(vec![0]);
-    let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic])).with_timeout_ms(TIMEOUT_MS);
+    let request = requests::elect_leaders(&call.scene.name, [0]).with_timeout_ms(TIMEOUT_MS);
     let response = call.ask(&request)?;
     Some(match response.error_code {
         0 => response.replica_election_results[0].partition_result[0].error_code,
@@ -108,35 +104,31 @@ fn elect_leaders(call: &mut Call) -> Option<i16> {
 }
 
 fn reassign(call: &mut Call) -> Option<i16> {
-    let response = call.ask(&reassign_request(&call.scene.name, 0, Some(&[NODE])))?;
+    let response = call.ask(&requests::reassign(&call.scene.name, 0, Some(&[NODE])).with_timeout_ms(TIMEOUT_MS))?;
     Some(if response.error_code == 0 { response.responses[0].partitions[0].error_code } else { response.error_code })
 }
 
 fn list_reassignments(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&ListPartitionReassignmentsRequest::default().with_topics(None))?.error_code)
+    Some(call.ask(&requests::list_reassignments())?.error_code)
 }
 
 fn describe_quorum(call: &mut Call) -> Option<i16> {
-    let topic = describe_quorum_request::TopicData::default().with_topic_name(topic_name("__cluster_metadata"));
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic.with_partitions(vec![Default::default()])]);
-    Some(call.ask(&request)?.error_code)
+    Some(call.ask(&requests::describe_quorum())?.error_code)
 }
 
 fn add_voter(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&AddRaftVoterRequest::default().with_cluster_id(None).with_voter_id(NODE))?.error_code)
+    Some(call.ask(&requests::add_voter(NODE, uuid::Uuid::nil()))?.error_code)
 }
 
 fn remove_voter(call: &mut Call) -> Option<i16> {
-    let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(NODE);
-    Some(call.ask(&request.with_voter_directory_id(call.scene.id))?.error_code)
+    Some(call.ask(&requests::remove_voter(NODE, call.scene.id))?.error_code)
 }
 
 fn unregister(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(99)))?.error_code)
+    Some(call.ask(&requests::unregister_broker(99))?.error_code)
 }
 
 fn update_features(call: &mut Call) -> Option<i16> {
     let newest = i16::try_from(model::level::NEWEST).expect("a small number");
-    let update = FeatureUpdateKey::default().with_feature(model::level::FEATURE.into()).with_max_version_level(newest);
-    Some(call.ask(&UpdateFeaturesRequest::default().with_feature_updates(vec![update]))?.error_code)
+    Some(call.ask(&requests::update_feature(model::level::FEATURE, newest))?.error_code)
 }

@@ -1,7 +1,6 @@
 //! The cases of the APIs about consumer groups.
 
-use harness::requests::text;
-use kafka_protocol::messages::leave_group_request::MemberIdentity;
+use harness::requests;
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::*;
@@ -49,7 +48,7 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
         }
         ApiKey::ConsumerGroupDescribe => vec![
             on_group("with a member", Describe, |call| {
-                Some(call.ask(&heartbeats::describe(&call.scene.name))?.groups[0].error_code)
+                Some(call.ask(&requests::describe_consumer_group(&call.scene.name))?.groups[0].error_code)
             })
             .needs(&[(Describe, Topic)], TOPIC_DENIED)
             .setup(Setup::Consumer),
@@ -61,10 +60,12 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
 }
 
 fn find_coordinator(call: &mut Call, key_type: i8) -> Option<i16> {
-    let (request, key) = (FindCoordinatorRequest::default().with_key_type(key_type), text(&call.scene.name));
+    let name = &call.scene.name;
     Some(match call.version {
-        ..4 => call.ask(&request.with_key(key))?.error_code,
-        4.. => call.ask(&request.with_coordinator_keys(vec![key]))?.coordinators[0].error_code,
+        ..4 => call.ask(&requests::find_group_coordinator(name).with_key_type(key_type))?.error_code,
+        4.. => {
+            call.ask(&requests::find_group_coordinators(&[name]).with_key_type(key_type))?.coordinators[0].error_code
+        }
     })
 }
 
@@ -82,18 +83,13 @@ fn join_as_consumer(call: &mut Call) -> Option<i16> {
 }
 
 fn heartbeat(call: &mut Call) -> Option<i16> {
-    let request = HeartbeatRequest::default().with_group_id(call.scene.group());
-    Some(
-        call.ask(&request.with_generation_id(call.scene.generation).with_member_id(call.scene.member.clone()))?
-            .error_code,
-    )
+    Some(call.ask(&requests::heartbeat(&call.scene.name, &call.scene.member, call.scene.generation))?.error_code)
 }
 
 fn leave(call: &mut Call) -> Option<i16> {
-    let (request, member) = (LeaveGroupRequest::default().with_group_id(call.scene.group()), call.scene.member.clone());
     let request = match call.version {
-        ..3 => request.with_member_id(member),
-        3.. => request.with_members(vec![MemberIdentity::default().with_member_id(member)]),
+        ..3 => requests::leave_group_up_to_v2(&call.scene.name, &call.scene.member),
+        3.. => requests::leave_group(&call.scene.name, &call.scene.member),
     };
     Some(call.ask(&request)?.error_code)
 }
@@ -119,7 +115,7 @@ fn fetch_offset(call: &mut Call, is_named: bool) -> Option<i16> {
         let group = call.ask(&request)?.groups.remove(0);
         (group.error_code, group.topics.first().map(|topic| topic.partitions[0].error_code))
     } else {
-        let mut request = commits::fetch(&call.scene.name, &call.scene.name);
+        let mut request = requests::fetch_offsets(&call.scene.name, &call.scene.name, &[0]);
         request.topics.take_if(|_| !is_named);
         let response = call.ask(&request)?;
         (response.error_code, response.topics.first().map(|topic| topic.partitions[0].error_code))
@@ -130,11 +126,11 @@ fn fetch_offset(call: &mut Call, is_named: bool) -> Option<i16> {
 }
 
 fn describe(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&DescribeGroupsRequest::default().with_groups(vec![call.scene.group()]))?.groups[0].error_code)
+    Some(call.ask(&requests::describe_group(&call.scene.name))?.groups[0].error_code)
 }
 
 fn delete(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&DeleteGroupsRequest::default().with_groups_names(vec![call.scene.group()]))?.results[0].error_code)
+    Some(call.ask(&requests::delete_group(&call.scene.name))?.results[0].error_code)
 }
 
 fn list(call: &mut Call) -> Option<i16> {

@@ -4,9 +4,8 @@ use std::fmt::{self, Debug};
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use harness::requests::{text, topic_name};
+use harness::requests::{self, text, topic_name};
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Request, StrBytes};
@@ -18,7 +17,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::LIMIT;
 use crate::support::transactional_ids::Instance;
 use crate::support::wire::{BROKER, FETCH_VERSION, TOPIC, Wire, batch, fetch_request};
-use crate::support::{commits, eventually, fresh_name, heartbeats, share_groups};
+use crate::support::{commits, eventually, fresh_name, heartbeats};
 
 /// Every name and value that a client without ACLs must not learn begins with this.
 pub(super) const HIDDEN: &str = "hidden";
@@ -66,7 +65,7 @@ pub(super) fn populate(admin: &mut Wire) {
     admin.set_acls(BYSTANDER, &[allow(BYSTANDER, Operation::Read, Kind::Topic, "hidden-topic")]);
     admin.set_quota(&[("user", Some(BYSTANDER))], "producer_byte_rate", Some(1e6));
     eventually(LIMIT, "groups are served", || {
-        admin.ask(&FindCoordinatorRequest::default().with_key(text("g")), 3);
+        admin.ask(&requests::find_group_coordinator("g"), 3);
         admin.committed("g", "t").ok()
     });
     admin.start_instance("hidden-id", TIMEOUT_MS);
@@ -90,14 +89,14 @@ impl Scene {
         assert_eq!(admin.produce(&name, 0, -1, batch(&[b"hidden-record"])).error_code, 0);
         let stored = match setup {
             Setup::ShareGroup | Setup::ShareMember => {
-                admin.ask(&share_groups::alter(&name, &name, 0..1, 1), 0).error_code
+                admin.ask(&requests::alter_share_offsets(&name, &name, [(0, 1)]), 0).error_code
             }
             _ => admin.commit(&commits::commit(&name, &name, 0..1, 1, "hidden-note")),
         };
         assert_eq!(stored, 0);
         match setup {
             Setup::ShareMember => {
-                assert_eq!(admin.ask(&share_groups::join(&name, "hidden-member", &[&name]), 1).error_code, 0)
+                assert_eq!(admin.ask(&requests::join_share_group(&name, "hidden-member", &[&name]), 1).error_code, 0)
             }
             Setup::Member => scene.join(admin),
             Setup::Consumer => {
@@ -123,19 +122,13 @@ impl Scene {
     }
 
     pub(super) fn join_request(&self) -> JoinGroupRequest {
-        JoinGroupRequest::default()
-            .with_group_id(self.group())
+        requests::join_group(&self.name, "test", "p", Bytes::new())
             .with_session_timeout_ms(300_000)
             .with_rebalance_timeout_ms(30_000)
-            .with_protocol_type(text("test"))
-            .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("p"))])
     }
 
     pub(super) fn sync_request(&self) -> SyncGroupRequest {
-        SyncGroupRequest::default()
-            .with_group_id(self.group())
-            .with_generation_id(self.generation)
-            .with_member_id(self.member.clone())
+        requests::sync_group(&self.name, &self.member, self.generation)
             .with_protocol_type(Some(text("test")))
             .with_protocol_name(Some(text("p")))
     }
@@ -155,7 +148,7 @@ impl Scene {
     /// All that a request about this scene could change.
     pub(super) fn state(&self, admin: &mut Wire) -> Vec<String> {
         let name = self.name.as_str();
-        let topics = admin.ask(&MetadataRequest::default().with_topics(None), 12).topics;
+        let topics = admin.ask(&requests::metadata_of_all_topics(), 12).topics;
         let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
         let parts: [&dyn Debug; 12] = [
             &partitions,
@@ -163,9 +156,9 @@ impl Scene {
             &admin.describe_configs((TOPIC, name), Some(&["retention.ms"])),
             &admin.describe_configs((BROKER, &NODE.to_string()), Some(&["max.connections"])),
             &admin.committed(name, name),
-            &admin.ask(&DescribeGroupsRequest::default().with_groups(vec![self.group()]), 5),
-            &admin.ask(&share_groups::describe(name), 1),
-            &admin.ask(&share_groups::offsets(name, None), 0),
+            &admin.ask(&requests::describe_group(name), 5),
+            &admin.ask(&requests::describe_share_group(name), 1),
+            &admin.ask(&requests::describe_all_share_offsets(name), 0),
             &admin.transaction_of(&self.producer),
             &admin.acl_count(name),
             &admin.ask(&access::describe_user(name), 0),

@@ -1,6 +1,7 @@
 //! The cases of the APIs about share groups.
 
-use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest, ShareFetchRequest};
+use harness::requests;
+use kafka_protocol::messages::{ApiKey, ShareFetchRequest};
 
 use super::case::{Case, LEFT_OUT};
 use super::scene::{Call, Setup};
@@ -9,9 +10,9 @@ use crate::support::access::Kind::{Group, Topic};
 use crate::support::access::Operation::*;
 use crate::support::access::{GROUP_DENIED, TOPIC_DENIED, allow};
 use crate::support::cluster::LIMIT;
+use crate::support::eventually;
 use crate::support::share_sessions::{ACCEPT, ShareSession, delivered};
 use crate::support::wire::batch;
-use crate::support::{eventually, share_groups};
 
 pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
     let on_group =
@@ -36,16 +37,21 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
 
 fn join(call: &mut Call) -> Option<i16> {
     let name = &call.scene.name;
-    Some(call.ask(&share_groups::join(name, "member", &[name]))?.error_code)
+    Some(call.ask(&requests::join_share_group(name, "member", &[name]))?.error_code)
 }
 
 fn describe(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&share_groups::describe(&call.scene.name))?.groups[0].error_code)
+    Some(call.ask(&requests::describe_share_group(&call.scene.name))?.groups[0].error_code)
 }
 
 fn offsets(call: &mut Call, is_named: bool) -> Option<i16> {
     let name = call.scene.name.as_str();
-    let group = call.ask(&share_groups::offsets(name, is_named.then_some(name)))?.groups.remove(0);
+    let request = if is_named {
+        requests::describe_share_offset(name, name, 0)
+    } else {
+        requests::describe_all_share_offsets(name)
+    };
+    let group = call.ask(&request)?.groups.remove(0);
     let of_partition = group.topics.first().map_or(LEFT_OUT, |topic| topic.partitions[0].error_code);
     assert_eq!(of_partition == 0, call.responses.contains("start_offset: 1"), "{call}");
     Some(if group.error_code == 0 { of_partition } else { group.error_code })
@@ -53,13 +59,13 @@ fn offsets(call: &mut Call, is_named: bool) -> Option<i16> {
 
 fn alter(call: &mut Call) -> Option<i16> {
     let name = &call.scene.name;
-    let response = call.ask(&share_groups::alter(name, name, 0..1, 0))?;
+    let response = call.ask(&requests::alter_share_offsets(name, name, [(0, 0)]))?;
     Some(if response.error_code == 0 { response.responses[0].partitions[0].error_code } else { response.error_code })
 }
 
 fn delete(call: &mut Call) -> Option<i16> {
     let name = &call.scene.name;
-    let response = call.ask(&share_groups::delete(name, &[name]))?;
+    let response = call.ask(&requests::delete_share_offsets(name, &[name]))?;
     Some(if response.error_code == 0 { response.responses[0].error_code } else { response.error_code })
 }
 
@@ -82,8 +88,8 @@ fn a_share_session_obeys_acls_that_change_while_it_waits_and_its_byte_quota() {
     let (mut admin, mut alice) = (broker.login("admin"), broker.login("alice"));
     let mut session = ShareSession::new("g", admin.create_topic("t", 1, 1).topic_id);
     eventually(LIMIT, "the group exists", || {
-        admin.ask(&FindCoordinatorRequest::default().with_key("g".into()), 3);
-        (admin.ask(&share_groups::alter("g", "t", 0..1, 0), 0).error_code == 0).then_some(())
+        admin.ask(&requests::find_group_coordinator("g"), 3);
+        (admin.ask(&requests::alter_share_offsets("g", "t", [(0, 0)]), 0).error_code == 0).then_some(())
     });
     let acls = [allow("alice", Read, Group, "g"), allow("alice", Read, Topic, "t")];
     admin.set_acls("alice", &acls);

@@ -1,12 +1,8 @@
 //! The cases of the APIs about topics, their records and their configs.
 
 use harness::requests::{self, TIMEOUT_MS, text};
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::messages::*;
 
 use super::case::{Case, LEFT_OUT};
@@ -62,8 +58,10 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
         }
         ApiKey::DeleteRecords => vec![on_topic("the first", Delete, delete_records).changes()],
         ApiKey::CreatePartitions => vec![
-            on_topic("a second", Alter, |call| Some(call.ask(&grow_request(&call.scene.name))?.results[0].error_code))
-                .changes(),
+            on_topic("a second", Alter, |call| {
+                Some(call.ask(&requests::create_partitions(&call.scene.name, 2))?.results[0].error_code)
+            })
+            .changes(),
         ],
         ApiKey::DescribeConfigs => vec![
             on_topic("of a topic", DescribeConfigs, |call| describe_configs(call, TOPIC)),
@@ -91,7 +89,7 @@ pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
 fn produce(call: &mut Call, is_transactional: bool) -> Option<i16> {
     let mut request = match is_transactional {
         true => call.scene.producer.produce(&call.scene.name, 1, b"value"),
-        false => produce_request(&call.scene.name, 0, -1, batch(&[b"value"])),
+        false => requests::produce(&call.scene.name, 0, -1, batch(&[b"value"])),
     };
     if call.version >= 13 {
         (request.topic_data[0].name, request.topic_data[0].topic_id) = (TopicName::default(), call.scene.id);
@@ -110,16 +108,12 @@ fn fetch(call: &mut Call, replica: i32) -> Option<i16> {
 }
 
 fn list_offsets(call: &mut Call) -> Option<i16> {
-    let latest = ListOffsetsPartition::default().with_timestamp(-1);
-    let topic = ListOffsetsTopic::default().with_name(call.scene.topic()).with_partitions(vec![latest]);
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+    let request = requests::list_offsets(&call.scene.name, 0, requests::LATEST);
     Some(call.ask(&request)?.topics[0].partitions[0].error_code)
 }
 
 fn offset_for_leader_epoch(call: &mut Call) -> Option<i16> {
-    let topic = OffsetForLeaderTopic::default().with_topic(call.scene.topic());
-    let topic = topic.with_partitions(vec![OffsetForLeaderPartition::default()]);
-    Some(call.ask(&OffsetForLeaderEpochRequest::default().with_topics(vec![topic]))?.topics[0].partitions[0].error_code)
+    Some(call.ask(&requests::offset_for_leader_epoch(&call.scene.name, 0, -1, 0))?.topics[0].partitions[0].error_code)
 }
 
 fn metadata(call: &mut Call, may_create: bool) -> Option<i16> {
@@ -134,8 +128,7 @@ fn create_automatically(call: &mut Call) -> Option<i16> {
 }
 
 fn metadata_by_id(call: &mut Call) -> Option<i16> {
-    let topic = MetadataRequestTopic::default().with_name(None).with_topic_id(call.scene.id);
-    Some(call.ask(&MetadataRequest::default().with_topics(Some(vec![topic])))?.topics[0].error_code)
+    Some(call.ask(&requests::metadata_by_id(call.scene.id))?.topics[0].error_code)
 }
 
 fn metadata_of_all(call: &mut Call) -> Option<i16> {
@@ -177,9 +170,7 @@ fn delete(call: &mut Call, topic: DeleteTopicState) -> Option<i16> {
 }
 
 fn delete_records(call: &mut Call) -> Option<i16> {
-    let topic = DeleteRecordsTopic::default().with_name(call.scene.topic());
-    let topic = topic.with_partitions(vec![DeleteRecordsPartition::default().with_offset(1)]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    let request = requests::delete_records(&call.scene.name, [(0, 1)]);
     Some(call.ask(&request)?.topics[0].partitions[0].error_code)
 }
 
@@ -194,7 +185,8 @@ fn config(call: &Call, kind: i8) -> (String, &'static str, String) {
 
 fn describe_configs(call: &mut Call, kind: i8) -> Option<i16> {
     let (resource, name, _) = config(call, kind);
-    let result = call.ask(&describe_configs_request((kind, &resource), Some(&[name])))?.results.remove(0);
+    let request = requests::describe_configs((kind, &resource), Some(&[name])).with_include_synonyms(true);
+    let result = call.ask(&request)?.results.remove(0);
     assert_eq!(result.error_code == 0, !result.configs.is_empty(), "{call}");
     Some(result.error_code)
 }
@@ -208,7 +200,7 @@ fn replace_configs(call: &mut Call, kind: i8) -> Option<i16> {
 
 fn alter_config(call: &mut Call, kind: i8) -> Option<i16> {
     let (resource, name, value) = config(call, kind);
-    Some(call.ask(&alter_config_request((kind, &resource), SET, name, &value))?.responses[0].error_code)
+    Some(call.ask(&requests::alter_config((kind, &resource), SET, name, Some(&value)))?.responses[0].error_code)
 }
 
 fn init_producer_id(call: &mut Call, is_transactional: bool) -> Option<i16> {

@@ -1,5 +1,6 @@
 //! The cases of the APIs of transactions.
 
+use harness::requests;
 use kafka_protocol::messages::{ApiKey, ListTransactionsRequest};
 
 use super::case::{Case, LEFT_OUT};
@@ -7,7 +8,7 @@ use super::scene::{Call, Setup};
 use crate::support::access::Kind::{Cluster, Group, Topic, TransactionalId};
 use crate::support::access::Operation::*;
 use crate::support::access::{CLUSTER_DENIED, GROUP_DENIED, TOPIC_DENIED, TRANSACTION_DENIED};
-use crate::support::transactional_ids::{codes, describe_producers};
+use crate::support::transactional_ids::codes;
 
 pub(super) fn cases(key: ApiKey) -> Option<Vec<Case>> {
     let open = |operation, error, ask| {
@@ -52,7 +53,7 @@ fn abort(call: &mut Call) -> Option<i16> {
 }
 
 fn producers(call: &mut Call) -> Option<i16> {
-    Some(call.ask(&describe_producers(&call.scene.name, &[0]))?.topics[0].partitions[0].error_code)
+    Some(call.ask(&requests::describe_producers(&call.scene.name, &[0]))?.topics[0].partitions[0].error_code)
 }
 
 fn describe(call: &mut Call) -> Option<i16> {

@@ -6,7 +6,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use kafka_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse};
+use harness::requests;
+use kafka_protocol::messages::{MetadataRequest, SaslHandshakeResponse};
 use rdkafka::client::OAuthToken;
 use rdkafka::producer::{BaseProducer, BaseRecord, DeliveryResult, Producer, ProducerContext};
 use rdkafka::{ClientConfig, ClientContext, Statistics};
@@ -30,7 +31,7 @@ pub(crate) struct Answer {
 
 impl Wire {
     pub(crate) fn handshake(&mut self, mechanism: &'static str, version: i16) -> SaslHandshakeResponse {
-        self.ask(&SaslHandshakeRequest::default().with_mechanism(mechanism.into()), version)
+        self.ask(&requests::sasl_handshake(mechanism), version)
     }
 
     pub(crate) fn began(mut self, mechanism: &'static str, version: i16) -> Wire {
@@ -39,7 +40,7 @@ impl Wire {
     }
 
     pub(crate) fn say(&mut self, message: &str) -> Answer {
-        let response = self.ask(&SaslAuthenticateRequest::default().with_auth_bytes(message.to_owned().into()), 2);
+        let response = self.ask(&requests::sasl_authenticate(message.to_owned()), 2);
         let text = match response.error_code {
             0 => String::from_utf8_lossy(&response.auth_bytes).into(),
             _ => response.error_message.unwrap_or_default().to_string(),

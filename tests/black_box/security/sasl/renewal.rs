@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use harness::requests;
 use kafka_protocol::messages::{ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 
 use super::client::{FAILED, Librdkafka};
@@ -9,7 +10,7 @@ use super::properties;
 use crate::security::rig::{SASL, Secured, password, plain};
 use crate::support::cluster::LIMIT;
 use crate::support::eventually;
-use crate::support::wire::{PRODUCE_VERSION, Wire, batch, produce_request};
+use crate::support::wire::{PRODUCE_VERSION, Wire, batch};
 
 fn alice() -> String {
     format!("\0alice\0{}", password("alice"))
@@ -54,7 +55,7 @@ fn a_renewal_is_answered_in_order_among_other_requests() {
     let broker = Secured::new(SASL).with(&["connections.max.reauth.ms=600000"]).started();
     let mut wire = broker.login("alice");
     assert_eq!(wire.create_topic("orders", 1, 1).error_code, 0);
-    let produce = produce_request("orders", 0, -1, batch(&[b"record"]));
+    let produce = requests::produce("orders", 0, -1, batch(&[b"record"]));
     let send = |wire: &mut Wire| (0..20).map(|_| wire.send(&produce, PRODUCE_VERSION)).collect::<Vec<_>>();
     let receive = |wire: &mut Wire, ids: Vec<i32>| {
         let responses = ids.into_iter().map(|id| wire.receive::<ProduceRequest>(PRODUCE_VERSION, id));

@@ -1,7 +1,7 @@
 //! The APIs that only administration tools use, in every version.
 
+use harness::requests;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
-use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::*;
 
@@ -28,14 +28,13 @@ impl Client {
     pub(super) fn alter_replica_log_dirs(&mut self) {
         let (name, dir) = (self.name(), log_dirs::describe(&mut self.wire).remove(0).path);
         for (path, partition, error) in [(&*dir, 0, 0), (&*dir, NO_PARTITION, 9), ("/nowhere".as_ref(), 0, 57)] {
-            let results = self.ask(&log_dirs::move_request(path, &name, &[partition])).results;
+            let results = self.ask(&requests::move_to_log_dir(&path.to_string_lossy(), &name, &[partition])).results;
             assert_eq!((&results[0].topic_name, results[0].partitions[0].error_code), (&name, error));
         }
     }
 
     pub(super) fn describe_log_dirs(&mut self) {
-        let topic = DescribableLogDirTopic::default().with_topic(self.name()).with_partitions(vec![0, NO_PARTITION]);
-        let mine = self.ask(&DescribeLogDirsRequest::default().with_topics(Some(vec![topic])));
+        let mine = self.ask(&requests::describe_log_dirs_of(&self.name, &[0, NO_PARTITION]));
         let [dir] = &mine.results[..] else { panic!("one data directory: {mine:?}") };
         let [topic] = &dir.topics[..] else { panic!("one topic: {mine:?}") };
         let [partition] = &topic.partitions[..] else { panic!("one partition: {mine:?}") };
@@ -44,7 +43,7 @@ impl Client {
         assert_eq!(partition.partition_size > 0, self.end_offset > 0);
         let has_space = self.version >= 4;
         assert_eq!(0 < dir.usable_bytes && dir.usable_bytes < dir.total_bytes, has_space);
-        let all = self.ask(&DescribeLogDirsRequest::default().with_topics(None));
+        let all = self.ask(&requests::describe_log_dirs());
         assert!(all.results[0].topics.iter().any(|topic| topic.name == self.name()));
     }
 
@@ -73,14 +72,14 @@ impl Client {
             (0, None, NoReassignmentInProgress.code()),
             (NO_PARTITION, Some(&[me]), UNKNOWN_TOPIC_OR_PARTITION),
         ] {
-            let response = self.ask(&reassign_request(&name, partition, target));
+            let response =
+                self.ask(&requests::reassign(&name, partition, target).with_timeout_ms(requests::TIMEOUT_MS));
             assert_eq!((response.error_code, response.responses[0].partitions[0].error_code), (0, error));
         }
     }
 
     pub(super) fn list_partition_reassignments(&mut self) {
-        let response =
-            self.ask(&ListPartitionReassignmentsRequest::default().with_timeout_ms(25_000).with_topics(None));
+        let response = self.ask(&requests::list_reassignments().with_timeout_ms(25_000));
         assert_eq!((response.error_code, response.topics.len()), (0, 0));
     }
 
@@ -105,8 +104,9 @@ impl Client {
     }
 
     pub(super) fn configs(&mut self, resource_type: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResult {
-        let request =
-            describe_configs_request((resource_type, name), keys).with_include_documentation(self.version >= 3);
+        let request = requests::describe_configs((resource_type, name), keys)
+            .with_include_synonyms(true)
+            .with_include_documentation(self.version >= 3);
         let result = self.ask(&request).results.remove(0);
         assert_eq!(result.resource_name.as_str(), name);
         result
@@ -116,14 +116,15 @@ impl Client {
         let name = fresh_name("more");
         create_topic(&self.bootstrap, &name, 1, &[]);
         for error in [0, INVALID_PARTITIONS] {
-            let grown = self.ask(&grow_request(&name)).results;
+            let grown = self.ask(&requests::create_partitions(&name, 2)).results;
             assert_eq!((grown[0].error_code, grown[0].name.as_str()), (error, name.as_str()));
         }
     }
 
     pub(super) fn incremental_alter_configs(&mut self) {
         for (value, error) in [("1000000", 0), ("soon", INVALID_CONFIG)] {
-            let altered = self.ask(&alter_config_request((TOPIC, &self.name), SET, "retention.ms", value)).responses;
+            let altered =
+                self.ask(&requests::alter_config((TOPIC, &self.name), SET, "retention.ms", Some(value))).responses;
             assert_eq!((altered[0].error_code, altered[0].resource_name.as_str()), (error, self.name.as_str()));
         }
     }
@@ -165,15 +166,15 @@ impl Client {
         const VOTER_NOT_FOUND: i16 = 127;
         let (code, expected) = match key {
             ApiKey::AddRaftVoter => {
-                let request = AddRaftVoterRequest::default().with_cluster_id(None).with_voter_id(self.broker.0);
+                let request = requests::add_voter(self.broker.0, uuid::Uuid::nil());
                 (self.ask(&request).error_code, DUPLICATE_VOTER)
             }
             ApiKey::RemoveRaftVoter => {
-                let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(self.broker.0);
-                (self.ask(&request.with_voter_directory_id(NO_ID)).error_code, VOTER_NOT_FOUND)
+                let request = requests::remove_voter(self.broker.0, NO_ID);
+                (self.ask(&request).error_code, VOTER_NOT_FOUND)
             }
             _ => {
-                let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(99));
+                let request = requests::unregister_broker(99);
                 (self.ask(&request).error_code, BROKER_ID_NOT_REGISTERED)
             }
         };
@@ -193,9 +194,7 @@ impl Client {
             ("share.version", 1, 0),
             ("streams.version", 1, INVALID_UPDATE_VERSION),
         ] {
-            let update = update_features_request::FeatureUpdateKey::default().with_feature(feature.into());
-            let updates = vec![update.with_max_version_level(level)];
-            let response = self.ask(&UpdateFeaturesRequest::default().with_feature_updates(updates));
+            let response = self.ask(&requests::update_feature(feature, level));
             assert_eq!(response.error_code, error, "{feature}={level}");
             assert_eq!(response.results.len(), usize::from(error == 0 && self.version < 2));
         }

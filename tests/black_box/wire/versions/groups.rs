@@ -1,12 +1,9 @@
 //! The APIs of consumer groups, in every version.
 
 use bytes::Bytes;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::leave_group_request::MemberIdentity;
+use harness::requests::{self, group_id};
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use kafka_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
@@ -25,10 +22,6 @@ struct Joined {
     group: GroupId,
     member: StrBytes,
     generation: i32,
-}
-
-fn group_id(name: &str) -> GroupId {
-    GroupId(text(name))
 }
 
 impl Client {
@@ -59,14 +52,14 @@ impl Client {
     }
 
     fn coordinator(&mut self, group: &str) -> BrokerId {
-        let found = self.wire.ask(&FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]), 4);
+        let found = self.wire.ask(&requests::find_group_coordinators(&[group]), 4);
         found.coordinators[0].node_id
     }
 
     fn find_coordinator(&mut self) {
         let request = match self.version {
-            ..4 => FindCoordinatorRequest::default().with_key(text("g")),
-            4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![text("g"), text("h")]),
+            ..4 => requests::find_group_coordinator("g"),
+            4.. => requests::find_group_coordinators(&["g", "h"]),
         };
         let found = self.ask(&request);
         match self.version {
@@ -81,13 +74,9 @@ impl Client {
     }
 
     fn join_request(group: &GroupId, member: StrBytes) -> JoinGroupRequest {
-        let protocol = JoinGroupRequestProtocol::default().with_name(text("p")).with_metadata(Bytes::from_static(b"m"));
-        JoinGroupRequest::default()
-            .with_group_id(group.clone())
+        requests::join_group(group, "test", "p", Bytes::from_static(b"m"))
             .with_member_id(member)
             .with_session_timeout_ms(30_000)
-            .with_protocol_type(text("test"))
-            .with_protocols(vec![protocol])
     }
 
     fn join(&mut self, version: i16) -> Joined {
@@ -120,10 +109,7 @@ impl Client {
             .with_member_id(joined.member.clone())
             .with_assignment(Bytes::from_static(b"all"));
         let names = |name| Some(text(name)).filter(|_| version >= 5);
-        let request = SyncGroupRequest::default()
-            .with_group_id(joined.group.clone())
-            .with_generation_id(joined.generation)
-            .with_member_id(joined.member.clone())
+        let request = requests::sync_group(&joined.group, &joined.member, joined.generation)
             .with_protocol_type(names("test"))
             .with_protocol_name(names("p"))
             .with_assignments(vec![assignment]);
@@ -135,10 +121,7 @@ impl Client {
         let (joined, synced) = self.synced(self.version);
         assert_eq!((synced.error_code, &synced.assignment[..]), (0, &b"all"[..]));
         let names = |name| Some(text(name)).filter(|_| self.version >= 5);
-        let stranger = SyncGroupRequest::default()
-            .with_group_id(joined.group)
-            .with_generation_id(1)
-            .with_member_id(text("nobody"))
+        let stranger = requests::sync_group(&joined.group, "nobody", 1)
             .with_protocol_type(names("test"))
             .with_protocol_name(names("p"));
         assert_eq!(self.ask(&stranger).error_code, UNKNOWN_MEMBER_ID);
@@ -146,21 +129,18 @@ impl Client {
 
     fn heartbeat(&mut self) {
         let (joined, _) = self.synced(3);
-        let beat = HeartbeatRequest::default().with_group_id(joined.group).with_generation_id(joined.generation);
-        assert_eq!(self.ask(&beat.clone().with_member_id(joined.member)).error_code, 0);
-        assert_eq!(self.ask(&beat.with_member_id(text("nobody"))).error_code, UNKNOWN_MEMBER_ID);
+        let beat = |member: &str| requests::heartbeat(&joined.group, member, joined.generation);
+        assert_eq!(self.ask(&beat(&joined.member)).error_code, 0);
+        assert_eq!(self.ask(&beat("nobody")).error_code, UNKNOWN_MEMBER_ID);
     }
 
     fn leave_group(&mut self) {
         let (joined, _) = self.synced(3);
-        let leave = |member: StrBytes| {
-            let request = LeaveGroupRequest::default().with_group_id(joined.group.clone());
-            match self.version {
-                ..3 => request.with_member_id(member),
-                3.. => request.with_members(vec![MemberIdentity::default().with_member_id(member)]),
-            }
+        let leave = |member: &str| match self.version {
+            ..3 => requests::leave_group_up_to_v2(&joined.group, member),
+            3.. => requests::leave_group(&joined.group, member),
         };
-        for (request, code) in [(leave(text("nobody")), UNKNOWN_MEMBER_ID), (leave(joined.member.clone()), 0)] {
+        for (request, code) in [(leave("nobody"), UNKNOWN_MEMBER_ID), (leave(&joined.member), 0)] {
             let left = self.ask(&request);
             assert_eq!(left.members.first().map_or(left.error_code, |member| member.error_code), code);
         }
@@ -188,8 +168,7 @@ impl Client {
             let partitions = found.groups[0].topics[0].partitions.iter();
             partitions.map(|one| (one.committed_offset, one.error_code, one.metadata.clone())).collect()
         } else {
-            let topic = OffsetFetchRequestTopic::default().with_name(self.name()).with_partition_indexes(partitions);
-            let found = self.ask(&OffsetFetchRequest::default().with_group_id(group).with_topics(Some(vec![topic])));
+            let found = self.ask(&requests::fetch_offsets(&group, &self.name, &partitions));
             let partitions = found.topics[0].partitions.iter();
             partitions.map(|one| (one.committed_offset, one.error_code, one.metadata.clone())).collect()
         };
@@ -242,13 +221,13 @@ impl Client {
         assert_eq!(joined.assignment.expect("a join gets one").topic_partitions[0].topic_id, self.id);
         let id = joined.member_id.expect("an id");
         assert!(!id.is_empty() && id.starts_with(member));
-        let steady = self.ask(&heartbeats::steady(&group, &id, joined.member_epoch));
+        let steady = self.ask(&requests::consumer_group_heartbeat(&group, &id, joined.member_epoch));
         assert_eq!(
             (steady.error_code, steady.member_epoch, steady.heartbeat_interval_ms),
             (0, joined.member_epoch, 5_000)
         );
         assert_eq!(steady.assignment, None);
-        assert_eq!(self.ask(&heartbeats::steady(&group, &id, -1)).member_epoch, -1);
+        assert_eq!(self.ask(&requests::consumer_group_heartbeat(&group, &id, -1)).member_epoch, -1);
     }
 
     fn consumer_group_describe(&mut self) {

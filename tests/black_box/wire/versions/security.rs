@@ -1,6 +1,6 @@
 //! The APIs of logins, ACLs, users and quotas, in every version, on a broker without SASL and without an authorizer.
 
-use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
+use harness::requests;
 
 use super::*;
 use crate::support::access::*;
@@ -12,12 +12,12 @@ const UNACCEPTABLE_CREDENTIAL: i16 = 93;
 
 impl Client {
     pub(super) fn sasl_handshake(&mut self) {
-        let request = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
+        let request = requests::sasl_handshake("PLAIN");
         assert_eq!(Wire::connect(&self.bootstrap).ask(&request, self.version).error_code, ILLEGAL_SASL_STATE);
     }
 
     pub(super) fn sasl_authenticate(&mut self) {
-        let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(b"\0user\0password"));
+        let request = requests::sasl_authenticate("\0user\0password");
         assert_eq!(Wire::connect(&self.bootstrap).ask(&request, self.version).error_code, ILLEGAL_SASL_STATE);
     }
 
@@ -27,12 +27,12 @@ impl Client {
 
     pub(super) fn create_acls(&mut self) {
         let acl = allow("alice", Operation::Read, Kind::Topic, &self.name);
-        let results = self.ask(&CreateAclsRequest::default().with_creations(vec![acl])).results;
+        let results = self.ask(&requests::create_acls([acl])).results;
         assert_eq!(results[0].error_code, SECURITY_DISABLED);
     }
 
     pub(super) fn delete_acls(&mut self) {
-        assert_eq!(self.ask(&delete_acls("alice")).filter_results[0].error_code, SECURITY_DISABLED);
+        assert_eq!(self.ask(&requests::delete_acls_of_user("alice")).filter_results[0].error_code, SECURITY_DISABLED);
     }
 
     pub(super) fn describe_user_scram_credentials(&mut self) {
@@ -47,8 +47,7 @@ impl Client {
         let user = fresh_name("altered");
         let (strong, mut weak) = (upsert_user(&user, "password"), upsert_user(&user, "password"));
         weak.upsertions[0].iterations = 1;
-        let deletion = ScramCredentialDeletion::default().with_name(text(&user)).with_mechanism(SCRAM_SHA_256);
-        let delete = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+        let delete = requests::delete_scram_credential(&user, SCRAM_SHA_256);
         for (request, error) in
             [(&weak, UNACCEPTABLE_CREDENTIAL), (&strong, 0), (&delete, 0), (&delete, RESOURCE_NOT_FOUND)]
         {
@@ -75,7 +74,7 @@ impl Client {
             ("no_such_rate", Some(1000.0), INVALID_REQUEST),
             ("consumer_byte_rate", None, 0),
         ] {
-            let entries = self.ask(&alter_quota(&[("client-id", Some(&client_id))], key, value)).entries;
+            let entries = self.ask(&requests::alter_quota(&[("client-id", Some(&client_id))], key, value)).entries;
             assert_eq!(
                 (entries[0].error_code, entries[0].entity[0].entity_name.as_deref()),
                 (error, Some(&*client_id))

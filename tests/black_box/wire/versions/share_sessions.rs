@@ -1,18 +1,19 @@
 //! ShareFetch and ShareAcknowledge, in every version.
 
+use harness::requests;
 use kafka_protocol::ResponseError::{InvalidRecordState, InvalidShareSessionEpoch, ShareSessionNotFound};
 
 use super::{Client, INVALID_REQUEST, NO_ID, NO_PARTITION, UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION};
+use crate::support::fresh_name;
 use crate::support::share_sessions::{ACCEPT, RELEASE, RENEW, ShareSession, delivered};
 use crate::support::wire::Wire;
-use crate::support::{fresh_name, share_groups};
 
 impl Client {
     /// Opens a session of a new group, which holds the first record.
     fn share_session(&mut self) -> ShareSession {
         let group = fresh_name("share-session");
         let mut coordinator = Wire::to_coordinator(&self.bootstrap, &group);
-        assert_eq!(coordinator.ask(&share_groups::alter(&group, &self.name, 0..1, 0), 0).error_code, 0);
+        assert_eq!(coordinator.ask(&requests::alter_share_offsets(&group, &self.name, [(0, 0)]), 0).error_code, 0);
         let mut session = ShareSession::new(&group, self.id);
         let response = self.ask(&session.fetch(0..1, 1));
         assert_eq!((delivered(&response), response.acquisition_lock_timeout_ms), (vec![(0, 0, 1)], 30_000));

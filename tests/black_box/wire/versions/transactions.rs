@@ -1,12 +1,13 @@
 //! The APIs of transactions, in every version.
 
+use harness::requests;
 use kafka_protocol::messages::*;
 
 use super::{Client, NO_PARTITION, UNKNOWN_TOPIC_OR_PARTITION, text};
 use crate::support::load::LIMIT;
-use crate::support::transactional_ids::{Instance, codes, describe_producers};
+use crate::support::transactional_ids::{Instance, codes};
 use crate::support::wire::Wire;
-use crate::support::{commits, eventually, fresh_name};
+use crate::support::{eventually, fresh_name};
 
 const INVALID_REQUEST: i16 = 42;
 const INVALID_PRODUCER_EPOCH: i16 = 47;
@@ -91,7 +92,7 @@ impl Client {
             assert_eq!(self.wire.ask(&current.add_offsets(&group), 3).error_code, 0);
         }
         assert_eq!((commit(&current), commit(&fenced)), (0, INVALID_PRODUCER_EPOCH));
-        let stable = commits::fetch(&group, &topic).with_require_stable(true);
+        let stable = requests::fetch_offsets(&group, &topic, &[0]).with_require_stable(true);
         assert_eq!(wire.ask(&stable, 7).topics[0].partitions[0].error_code, UNSTABLE_OFFSET_COMMIT);
         assert_eq!(wire.committed(&group, &topic), Ok(-1));
         assert_eq!(self.ask(&current.end(true)).error_code, 0);
@@ -100,7 +101,7 @@ impl Client {
 
     /// The first offset of the instance's open transaction, or -1.
     fn open_since(&mut self, instance: &Instance) -> i64 {
-        let response = self.wire.ask(&describe_producers(&self.name, &[0]), 0);
+        let response = self.wire.ask(&requests::describe_producers(&self.name, &[0]), 0);
         let mut producers = response.topics[0].partitions[0].active_producers.iter();
         producers.find(|it| it.producer_id == instance.id).expect("the producer is listed").current_txn_start_offset
     }
@@ -128,7 +129,7 @@ impl Client {
     pub(super) fn describe_producers(&mut self) {
         let ([_, current], topic) = (self.two_instances(), self.name.clone());
         let first_offset = self.wire.begin(&current, &topic, 0, b"value");
-        let response = self.ask(&describe_producers(&topic, &[0, NO_PARTITION]));
+        let response = self.ask(&requests::describe_producers(&topic, &[0, NO_PARTITION]));
         let [known, unknown] = &response.topics[0].partitions[..] else { panic!("{response:?}") };
         assert_eq!((known.error_code, unknown.error_code), (0, UNKNOWN_TOPIC_OR_PARTITION));
         let ours = known.active_producers.iter().find(|it| it.producer_id == current.id).expect("listed");
