@@ -18,7 +18,7 @@ mod reassign;
 pub(crate) mod reconfigure;
 mod recreate;
 mod relocate;
-pub(crate) mod requests;
+pub(crate) mod rpc;
 mod switch;
 mod tenant;
 mod tiering;
@@ -32,7 +32,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use kafka_protocol::messages::{FindCoordinatorRequest, TopicName};
+use kafka_client::requests;
+use kafka_protocol::messages::TopicName;
 use net::stream::Net;
 use runtime::Rt;
 
@@ -211,7 +212,7 @@ impl Client {
     }
 
     async fn connect_to_coordinator_of(&self, key_type: i8, key: &str) -> Result<Wire> {
-        let request = FindCoordinatorRequest::default().with_key_type(key_type).with_key(requests::text(key));
+        let request = requests::find_group_coordinator(key).with_key_type(key_type);
         let found = self.connect_to_any().await?.ask(&request, 2).await?;
         ensure!(found.error_code == 0, "FindCoordinator: error {}", found.error_code);
         self.connect_to(SocketAddr::new(found.host.parse()?, u16::try_from(found.port)?)).await
@@ -222,12 +223,12 @@ impl Client {
     async fn connect(&self, partition: i32) -> Result<Wire> {
         if self.leaders.borrow().address(partition).is_none() {
             let (topic, mut wire) = (&self.topic.mix, self.connect_to_any().await?);
-            let Some(metadata) = requests::metadata(&mut wire, topic.name).await? else {
+            let Some(metadata) = rpc::metadata(&mut wire, topic.name).await? else {
                 ensure!(self.status.phase() != Phase::Slips, "the operator may have deleted {}", topic.name);
                 // A topic that is created at once would have all its leaders on the first broker.
                 ensure!(self.rt.now().0 > 2 * SECOND || self.mix.brokers == 1, "waits for all brokers");
                 let configs = topic.configs.iter().map(|(name, values)| (*name, values[0].as_str()));
-                requests::create_topic(&mut wire, &self.mix, topic.name, topic.partitions, configs).await?;
+                rpc::create_topic(&mut wire, &self.mix, topic.name, topic.partitions, configs).await?;
                 bail!("{} is created", topic.name)
             };
             self.leaders.borrow_mut().on_metadata(&metadata);
@@ -244,7 +245,7 @@ impl Client {
     }
 
     async fn committed(&self, wire: &mut Wire, group: &str, partitions: &[i32]) -> Result<Vec<(i32, i64)>> {
-        self.while_listed(requests::committed(wire, group, self.topic.mix.name, partitions)).await
+        self.while_listed(rpc::committed(wire, group, self.topic.mix.name, partitions)).await
     }
 
     /// A request to the partition's leader failed: the next connection looks for the leader again.

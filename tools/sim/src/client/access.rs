@@ -110,7 +110,7 @@ async fn take_step(client: &Client, ledger: &Ledger, user: usize, step: (Kind, C
     let (broker, name, topic) = (ledger.any_broker(client), name_of(user), client.topic.mix.name);
     let wire = &mut client.connect_to(ledger.brokers[broker].0).await?;
     // A broker that has yet to start accepts nothing, and a creation is asked only once.
-    super::requests::metadata(wire, topic).await?;
+    super::rpc::metadata(wire, topic).await?;
     ledger.note(user, step, Progress::Asked);
     match step {
         (Kind::Credential, Change::Create) => requests::create_user(wire, &name).await?,

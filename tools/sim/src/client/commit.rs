@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use kafka_client::requests;
 use kafka_protocol::messages::OffsetCommitRequest;
 
 use super::Client;
-use super::requests::{self, OFFSET_COMMIT_VERSION};
+use super::rpc::{self, OFFSET_COMMIT_VERSION};
 use crate::check::Checker;
 use crate::wire::Wire;
 
@@ -69,11 +70,11 @@ impl Group {
             for _ in 0..=client.random(PIPELINED_MAX) {
                 self.send_commit(client, wire).await?;
             }
-            requests::send_offset_fetch(wire, &self.name, client.topic.mix.name, &[0]).await?;
+            rpc::send_offset_fetch(wire, &self.name, client.topic.mix.name, &[0]).await?;
             for offset in first..=self.last_sent {
                 self.await_commit(client, wire, offset).await?;
             }
-            requests::receive_committed(wire).await
+            rpc::receive_committed(wire).await
         };
         let (_, found) = *client.while_listed(exchange).await?.first().context("no partition")?;
         let last = self.last_sent;
@@ -88,7 +89,7 @@ impl Group {
     async fn send_commit(&mut self, client: &Client, wire: &mut Wire) -> Result<i64> {
         self.last_sent += 1;
         self.uncertain.insert(self.last_sent);
-        let request = requests::commit(&self.name, client.topic.mix.name, &[(0, self.last_sent)]);
+        let request = requests::commit_offsets(&self.name, client.topic.mix.name, [(0, self.last_sent)]);
         wire.send(&request, OFFSET_COMMIT_VERSION).await?;
         Ok(self.last_sent)
     }

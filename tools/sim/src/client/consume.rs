@@ -8,9 +8,9 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 use records::batch::batches;
 
-use super::requests::READ_COMMITTED;
+use super::rpc::READ_COMMITTED;
 use super::transactions::sample;
-use super::{Client, inspect, requests};
+use super::{Client, inspect, rpc};
 use crate::check::Checker;
 use crate::check::import::Stage;
 use crate::check::keys::{self, Table};
@@ -126,7 +126,7 @@ impl Read<'_> {
         let Read { client, partition, due: before, .. } = *self;
         let deleted_end = client.deleted_end(partition);
         let topic = FetchTopic::default().with_topic(client.topic_name());
-        let part = requests::fetch(wire, topic, self.wanted(), FETCH_VERSION, isolation_level(client)).await?;
+        let part = rpc::fetch(wire, topic, self.wanted(), FETCH_VERSION, isolation_level(client)).await?;
         let has_more = self.on_fetched(wire, part, offsets, deleted_end).await?;
         if has_more && self.due == before {
             client.pause(200).await;

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use kafka_protocol::messages::{MetadataRequest, UnregisterBrokerRequest};
+use kafka_client::requests;
+use kafka_protocol::messages::MetadataRequest;
 
 use super::reconfigure::{self, ALL_BROKERS};
-use super::{Client, requests};
+use super::{Client, rpc};
 use crate::status::Phase;
 
 const MODES: [&str; 4] = ["on", "on", "advise", "off"];
@@ -64,7 +65,7 @@ pub(super) async fn remove(client: Client) {
 /// Waits until the topics exist. Until then, nothing stops a drain that leaves too few brokers for them.
 async fn await_placed(client: &Client) {
     for topic in client.mix.topics() {
-        let exists = async || requests::metadata(&mut client.connect_to_any().await?, topic.name).await;
+        let exists = async || rpc::metadata(&mut client.connect_to_any().await?, topic.name).await;
         while client.status.phase() == Phase::Faults && !matches!(exists().await, Ok(Some(_))) {
             client.pause(1_000).await;
         }
@@ -72,7 +73,7 @@ async fn await_placed(client: &Client) {
 }
 
 async fn unregister(client: &Client, broker: i32) -> Result<()> {
-    let request = UnregisterBrokerRequest::default().with_broker_id(broker.into());
+    let request = requests::unregister_broker(broker);
     let answer = client.connect_to_any().await?.ask(&request, 0).await?;
     ensure!(answer.error_code == 0, "broker {broker} stays: {:?}", answer.error_message);
     Ok(())

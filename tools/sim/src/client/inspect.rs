@@ -2,9 +2,7 @@
 //! deletion of records.
 
 use anyhow::{Context, Result, ensure};
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
+use kafka_client::requests::{self, EARLIEST};
 
 use super::Client;
 use crate::check::Checker;
@@ -15,8 +13,6 @@ use crate::wire::Wire;
 
 const LIST_OFFSETS_VERSION: i16 = 5;
 const DELETE_RECORDS_VERSION: i16 = 1;
-/// With this value instead of a timestamp, ListOffsets returns the log start.
-const EARLIEST: i64 = -2;
 
 /// Searches for records by time if there is only one broker. Sometimes deletes records, if the clients may do that.
 pub(super) async fn run(client: &Client, partition: i32) -> Result<()> {
@@ -60,12 +56,12 @@ async fn search(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> 
 /// Returns (offset, timestamp) of the first record at or after `timestamp`, or `None` if there is none. Fails if the
 /// request fails, for example because the broker is not the leader in the leader epoch that the client knows.
 async fn list_offset(client: &Client, wire: &mut Wire, partition: i32, timestamp: i64) -> Result<Option<(i64, i64)>> {
-    let wanted = ListOffsetsPartition::default()
-        .with_partition_index(partition)
-        .with_current_leader_epoch(client.leader_epoch(partition))
-        .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(client.topic_name()).with_partitions(vec![wanted]);
-    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    let request = requests::list_offsets_in_leader_epoch(
+        client.topic.mix.name,
+        partition,
+        client.leader_epoch(partition),
+        timestamp,
+    );
     let answer = wire.ask(&request, LIST_OFFSETS_VERSION).await?;
     let part = answer.topics.first().and_then(|topic| topic.partitions.first()).context("no partition")?;
     ensure!(part.error_code == 0, "ListOffsets: error {}", part.error_code);
@@ -85,9 +81,7 @@ async fn delete(client: &Client, wire: &mut Wire, partition: i32) -> Result<()> 
     let most = most.min(client.topic.mix.deleted_at_once_max);
     let to = start + 1 + client.random(most.unsigned_abs()) as i64;
     history.borrow_mut().deleted.on_asked(to);
-    let wanted = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(to);
-    let topic = DeleteRecordsTopic::default().with_name(client.topic_name()).with_partitions(vec![wanted]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(2_000);
+    let request = requests::delete_records(client.topic.mix.name, [(partition, to)]).with_timeout_ms(2_000);
     let answer = wire.ask(&request, DELETE_RECORDS_VERSION).await?;
     let part = answer.topics.first().and_then(|topic| topic.partitions.first()).context("no partition")?;
     ensure!(part.error_code == 0, "DeleteRecords: error {}", part.error_code);

@@ -10,18 +10,14 @@ use std::rc::Rc;
 
 use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use kafka_client::requests;
 use kafka_protocol::messages::consumer_protocol_assignment::TopicPartition;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use kafka_protocol::messages::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, GroupId, HeartbeatRequest, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
-};
+use kafka_protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, JoinGroupResponse};
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
 
 use super::Client;
-use super::requests::{self, OFFSET_COMMIT_VERSION, text};
+use super::rpc::OFFSET_COMMIT_VERSION;
 use crate::check::Checker;
 use crate::check::group::Ledger;
 use crate::mix::GroupProtocol;
@@ -111,14 +107,9 @@ impl Member {
 
     async fn join(&self, wire: &mut Wire, id: &mut StrBytes) -> Result<JoinGroupResponse> {
         let subscription = ConsumerProtocolSubscription::default().with_topics(vec![self.client.topic_name().0]);
-        let protocol =
-            JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(embed(&subscription)?);
-        let mut request = JoinGroupRequest::default()
-            .with_group_id(group())
+        let mut request = requests::join_group(GROUP, "consumer", "range", embed(&subscription)?)
             .with_session_timeout_ms(SESSION_MS)
             .with_rebalance_timeout_ms(SESSION_MS)
-            .with_protocol_type(text("consumer"))
-            .with_protocols(vec![protocol])
             .with_member_id(id.clone());
         let mut joined = wire.ask(&request, 5).await.inspect_err(|_| self.on_unanswered_join(id))?;
         if joined.error_code == MEMBER_ID_REQUIRED {
@@ -159,11 +150,7 @@ impl Member {
                 assignments.push(assignment.with_assignment(bytes));
             }
         }
-        let request = SyncGroupRequest::default()
-            .with_group_id(group())
-            .with_generation_id(membership.generation)
-            .with_member_id(membership.id.clone())
-            .with_assignments(assignments);
+        let request = requests::sync_group(GROUP, &membership.id, membership.generation).with_assignments(assignments);
         let synced = membership.wire.ask(&request, 3).await?;
         check("SyncGroup", synced.error_code, id)?;
         let partitions = assigned(synced.assignment)?;
@@ -185,7 +172,7 @@ impl Member {
         version: i16,
     ) -> Result<i16> {
         let before: Vec<i64> = positions.iter().map(|(index, _)| self.ledger.borrow().committed(*index)).collect();
-        let request = requests::commit(GROUP, self.client.topic.mix.name, positions)
+        let request = requests::commit_offsets(GROUP, self.client.topic.mix.name, positions.iter().copied())
             .with_generation_id_or_member_epoch(epoch)
             .with_member_id(id.clone());
         let answer = wire.ask(&request, version).await?;
@@ -226,18 +213,14 @@ impl Member {
     }
 
     async fn heartbeat(&self, membership: &mut Membership, id: &mut StrBytes) -> Result<()> {
-        let request = HeartbeatRequest::default()
-            .with_group_id(group())
-            .with_generation_id(membership.generation)
-            .with_member_id(membership.id.clone());
+        let request = requests::heartbeat(GROUP, &membership.id, membership.generation);
         check("Heartbeat", membership.wire.ask(&request, 3).await?.error_code, id)
     }
 
     async fn leave(&self, membership: &mut Membership) -> Result<()> {
         self.client.log(format_args!("leaves"));
         self.release(|_| true);
-        let member = MemberIdentity::default().with_member_id(membership.id.clone());
-        let request = LeaveGroupRequest::default().with_group_id(group()).with_members(vec![member]);
+        let request = requests::leave_group(GROUP, &membership.id);
         membership.wire.ask(&request, 3).await?;
         Ok(())
     }
@@ -265,8 +248,4 @@ fn assigned(mut assignment: Bytes) -> Result<Vec<i32>> {
     let Ok(version) = assignment.try_get_i16() else { return Ok(Vec::new()) };
     let topics = ConsumerProtocolAssignment::decode(&mut assignment, version)?.assigned_partitions;
     Ok(topics.into_iter().flat_map(|topic| topic.partitions).collect())
-}
-
-fn group() -> GroupId {
-    GroupId(text(GROUP))
 }

@@ -4,12 +4,10 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_client::requests::{self, text};
 use records::batch::batches;
 
 use super::Client;
-use super::requests::text;
 use crate::check::Checker;
 use crate::check::offsets::check_fresh;
 use crate::record::Record;
@@ -37,10 +35,7 @@ async fn visit(client: &Client, partition: i32) -> Result<()> {
     let mut wire = client.connect_to(address(if client.random(3) == 0 { other } else { home })).await?;
     let mut due = (history.borrow().told_end() - client.random(30) as i64).max(0);
     for _ in 0..FETCHES_PER_VISIT {
-        let wanted = FetchPartition::default().with_partition(partition).with_partition_max_bytes(60_000);
-        let topic =
-            FetchTopic::default().with_topic(client.topic_name()).with_partitions(vec![wanted.with_fetch_offset(due)]);
-        let request = FetchRequest::default().with_rack_id(text(&rack)).with_topics(vec![topic]);
+        let request = requests::fetch(client.topic.mix.name, partition, due, 60_000).with_rack_id(text(&rack));
         let request = request.with_min_bytes(1).with_max_wait_ms([0, 200][client.random(2) as usize]);
         let acknowledged_end = history.borrow().acknowledged_end();
         let topics = wire.ask(&request, FETCH_VERSION).await?.responses;

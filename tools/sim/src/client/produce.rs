@@ -9,14 +9,15 @@ use std::rc::Rc;
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
-use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use kafka_client::requests;
+use kafka_protocol::messages::ProduceRequest;
 use model::ProducerId;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::Client;
-use super::requests::{self, PRODUCE_VERSION};
+use super::rpc::{self, PRODUCE_VERSION};
 use crate::check::import::Stage;
 use crate::check::{Checker, no_fatal_error};
 use crate::mix::{Feature, Sizes};
@@ -99,8 +100,7 @@ impl Producer {
     async fn connect_and_produce(&mut self) -> Result<()> {
         let mut wire = self.client.connect(self.partition).await?;
         if self.is_idempotent && self.producer.is_none() {
-            let request =
-                InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
+            let request = requests::init_idempotent_producer().with_transaction_timeout_ms(60_000);
             let answer = wire.ask(&request, 1).await?;
             ensure!(answer.error_code == 0, "InitProducerId: error {}", answer.error_code);
             self.producer = Some((answer.producer_id.0, answer.producer_epoch));
@@ -123,7 +123,7 @@ impl Producer {
             // together.
             let answers = if self.client.rt.random_u64().is_multiple_of(2) { 1 } else { self.sent };
             for _ in 0..answers {
-                let answer = requests::produced(wire.receive::<ProduceRequest>(PRODUCE_VERSION).await?)?;
+                let answer = rpc::produced(wire.receive::<ProduceRequest>(PRODUCE_VERSION).await?)?;
                 self.on_answer(answer.error_code, answer.base_offset)?;
             }
             self.client.pause(self.client.topic.mix.pause_ms_max).await;
@@ -237,7 +237,7 @@ impl Producer {
             bytes[at] ^= 1;
         }
         let acks = if self.is_idempotent { -1 } else { 1 };
-        requests::produce(self.client.topic.mix.name, self.partition, bytes, acks)
+        rpc::produce(self.client.topic.mix.name, self.partition, bytes, acks)
     }
 }
 

@@ -1,12 +1,12 @@
 //! A client that moves replicas while the faults last, and then waits until all moves are complete.
 
 use anyhow::{Context, Result, ensure};
-use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest};
+use kafka_client::requests;
+use kafka_protocol::messages::BrokerId;
 
 use super::Client;
 use super::reconfigure::{self, ALL_BROKERS};
-use super::requests::{TIMEOUT_MS, topic_name};
+use super::rpc::TIMEOUT_MS;
 use crate::mix::Feature;
 use crate::status::Phase;
 
@@ -54,9 +54,8 @@ fn draw_target(client: &Client, replicas_min: usize) -> Vec<BrokerId> {
 
 async fn reassign(client: &Client, topic: &str, index: i32, target: Option<Vec<BrokerId>>) -> Result<()> {
     let what = format!("{topic}-{index} to {target:?}");
-    let partition = ReassignablePartition::default().with_partition_index(index).with_replicas(target);
-    let topic = ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
-    let request = AlterPartitionReassignmentsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(vec![topic]);
+    let brokers = target.map(|target| Vec::from_iter(target.iter().map(|broker| broker.0)));
+    let request = requests::reassign(topic, index, brokers.as_deref()).with_timeout_ms(TIMEOUT_MS);
     let answer = client.connect_to_any().await?.ask(&request, 1).await?;
     let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
     let code = partition.with_context(|| format!("{what}: error {}", answer.error_code))?.error_code;
@@ -70,7 +69,7 @@ async fn finish(client: &Client) -> Result<()> {
     for name in THROTTLES {
         reconfigure::set(client, ALL_BROKERS, name, RATES[2]).await?;
     }
-    let request = ListPartitionReassignmentsRequest::default().with_topics(None);
+    let request = requests::list_reassignments();
     let moving = client.connect_to_any().await?.ask(&request, 0).await?.topics;
     ensure!(moving.is_empty(), "{} topics still move", moving.len());
     Ok(())

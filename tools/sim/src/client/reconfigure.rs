@@ -1,11 +1,9 @@
 //! Clients that change the configs of topics while those are in use.
 
 use anyhow::{Context, Result, ensure};
-use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_client::requests;
 
 use super::Client;
-use super::requests::text;
 use crate::status::Phase;
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
@@ -33,22 +31,12 @@ pub(super) async fn shrink(client: Client, topic: &str) {
     }
 }
 
-pub(crate) fn request((kind, owner): (i8, &str), configs: &[(&str, &str)]) -> IncrementalAlterConfigsRequest {
-    let config =
-        |(name, value): &(&str, &str)| AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(text(owner))
-        .with_configs(configs.iter().map(config).collect());
-    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
-}
-
 pub(super) async fn set(client: &Client, owner: (i8, &str), name: &str, value: &str) -> Result<()> {
     set_all(client, owner, &[(name, value)]).await
 }
 
 pub(super) async fn set_all(client: &Client, owner: (i8, &str), configs: &[(&str, &str)]) -> Result<()> {
-    let answer = client.connect_to_any().await?.ask(&request(owner, configs), 1).await?;
+    let answer = client.connect_to_any().await?.ask(&requests::set_configs(owner, configs), 1).await?;
     let answer = answer.responses.first().context("no resource")?;
     ensure!(answer.error_code == 0, "{configs:?}: error {} {:?}", answer.error_code, answer.error_message);
     client.log(format_args!("sets {configs:?}"));

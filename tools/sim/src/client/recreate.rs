@@ -17,7 +17,7 @@ use bytes::Bytes;
 use model::TopicId;
 
 use super::leaders::Leaders;
-use super::{Client, requests};
+use super::{Client, rpc};
 use crate::status::Phase;
 use crate::wire::Wire;
 
@@ -68,7 +68,7 @@ impl User {
     /// Refreshes the metadata, which a client does only after an error.
     async fn connect(&mut self, creates: bool) -> Result<(Wire, TopicId)> {
         let mut wire = self.client.connect_to_any().await?;
-        let metadata = requests::metadata_or_creation(&mut wire, TOPIC, creates).await?.context("no topic")?;
+        let metadata = rpc::metadata_or_creation(&mut wire, TOPIC, creates).await?.context("no topic")?;
         let id = TopicId(metadata.topics[0].topic_id);
         if self.id.replace(id) != Some(id) && self.library == Library::Java {
             self.leaders = Leaders::new(Vec::new());

@@ -1,11 +1,9 @@
 //! A client that moves replicas between the data directories of their brokers.
 
 use anyhow::Result;
-use kafka_protocol::messages::AlterReplicaLogDirsRequest;
-use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use kafka_client::requests;
 
 use super::Client;
-use super::requests::text;
 use crate::status::Phase;
 use crate::world::DATA_DIRS;
 
@@ -22,9 +20,7 @@ pub(super) async fn run(client: Client) {
 async fn ask(client: &Client) -> Result<()> {
     let partition = client.random(client.topic.mix.partitions.unsigned_abs().into()) as i32;
     let path = DATA_DIRS[client.random(2) as usize];
-    let topic = AlterReplicaLogDirTopic::default().with_name(client.topic_name()).with_partitions(vec![partition]);
-    let dir = AlterReplicaLogDir::default().with_path(text(path)).with_topics(vec![topic]);
-    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+    let request = requests::move_to_log_dir(path, client.topic.mix.name, &[partition]);
     let answer = client.connect_to_any().await?.ask(&request, 2).await?;
     for result in answer.results.iter().flat_map(|topic| &topic.partitions) {
         client.log(format_args!("moves partition {partition} to {path}: error {}", result.error_code));

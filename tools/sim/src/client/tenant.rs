@@ -5,11 +5,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use kafka_client::requests::text;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
 use super::Client;
-use super::requests::{self, PRODUCE_VERSION, text};
+use super::rpc::{self, PRODUCE_VERSION};
 use crate::check::Checker;
 use crate::wire::Wire;
 
@@ -42,7 +43,7 @@ async fn round(client: &Client) -> Result<()> {
         return set_quotas(&mut witness).await;
     }
     // A quota also counts a request that is refused, and this one leaves the topic as it is.
-    let request = requests::produce(client.topic.mix.name, 0, vec![0; REQUEST_BYTES], 1);
+    let request = rpc::produce(client.topic.mix.name, 0, vec![0; REQUEST_BYTES], 1);
     let (begun, for_each_connection, mut served) = (client.rt.now(), 1 + 20 * client.random(2), 0);
     while client.rt.now().since(begun) < ROUND {
         let mut wire = client.connect_to(address).await?;

@@ -1,8 +1,7 @@
 //! The clients that only runs with tiered topics have.
 
 use anyhow::{Context, Result};
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_client::requests;
 use metadata::controller::{COPY_DISABLE, DELETE_ON_DISABLE};
 use metadata::image::TIERED;
 use model::PartitionId;
@@ -57,10 +56,10 @@ async fn probe_leader(client: &Client, partition: i32) -> Result<()> {
     let mut wire = client.connect(partition).await?;
     let wanted = (0..client.topic.mix.partitions).map(|partition| {
         let offset = client.random(client.topic.history(partition).borrow().told_end().unsigned_abs() + 1) as i64;
-        FetchPartition::default().with_partition(partition).with_fetch_offset(offset).with_partition_max_bytes(1_000)
+        (partition, offset)
     });
-    let topic = FetchTopic::default().with_topic(client.topic_name()).with_partitions(wanted.collect());
-    let request = FetchRequest::default().with_topics(vec![topic]).with_min_bytes(1).with_max_wait_ms(100);
+    let request =
+        requests::fetch_partitions(client.topic.mix.name, wanted, 1_000).with_min_bytes(1).with_max_wait_ms(100);
     let answer = wire.ask(&request, 11).await.context("only the store fails, but a fetch that may wait 100 ms has");
     client.check(Checker::Availability, partition, answer.map(drop));
     Ok(())

@@ -1,13 +1,11 @@
 //! Clients that change the voters of the metadata group, and wait until it is whole again.
 
 use anyhow::{Context, Result, ensure};
-use kafka_protocol::messages::describe_quorum_request::TopicData;
+use kafka_client::requests;
 use kafka_protocol::messages::describe_quorum_response::PartitionData;
-use kafka_protocol::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
-use metadata::controller::CLUSTER_METADATA;
 
 use super::Client;
-use super::requests::{TIMEOUT_MS, topic_name};
+use super::rpc::TIMEOUT_MS;
 use crate::mix::Feature;
 use crate::status::Phase;
 
@@ -31,12 +29,9 @@ async fn toggle(client: &Client, node: i32) -> Result<()> {
     let (votes, directory_id) = (quorum.current_voters.contains(member), member.replica_directory_id);
     let mut wire = client.connect_to_any().await?;
     let code = if votes {
-        let request = RemoveRaftVoterRequest::default().with_cluster_id(None).with_voter_id(node);
-        wire.ask(&request.with_voter_directory_id(directory_id), 0).await?.error_code
+        wire.ask(&requests::remove_voter(node, directory_id), 0).await?.error_code
     } else {
-        let request =
-            AddRaftVoterRequest::default().with_cluster_id(None).with_voter_id(node).with_timeout_ms(TIMEOUT_MS);
-        wire.ask(&request.with_voter_directory_id(directory_id), 0).await?.error_code
+        wire.ask(&requests::add_voter(node, directory_id).with_timeout_ms(TIMEOUT_MS), 0).await?.error_code
     };
     ensure!(code == 0, "the vote of broker {node} does not change: error {code}");
     client.log(format_args!("broker {node} {} its vote", if votes { "loses" } else { "gets" }));
@@ -65,9 +60,7 @@ async fn check_quorum(client: &Client) -> Result<()> {
 }
 
 async fn describe(client: &Client) -> Result<PartitionData> {
-    let topic =
-        TopicData::default().with_topic_name(topic_name(CLUSTER_METADATA)).with_partitions(vec![Default::default()]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+    let request = requests::describe_quorum();
     let answer = client.connect_to_any().await?.ask(&request, 2).await?;
     answer.topics.into_iter().flat_map(|topic| topic.partitions).next().context("no controller describes the quorum")
 }

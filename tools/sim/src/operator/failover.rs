@@ -8,14 +8,14 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use cluster::raft_log::recovery::Survivor;
-use kafka_protocol::messages::ElectLeadersRequest;
+use kafka_client::requests;
 use metadata::image::{ACTIVE_SITE, DELETE_INHERITED};
 use model::{BrokerId, PartitionId};
 use storage::disk::Disk;
 
 use super::{Operator, PATIENCE_NS, Step, partitions};
 use crate::check::one_history::Electable;
-use crate::client::reconfigure::{self, ALL_BROKERS, TOPIC_RESOURCE};
+use crate::client::reconfigure::{ALL_BROKERS, TOPIC_RESOURCE};
 use crate::mix::{EAST_BROKERS, Feature};
 use crate::replicas::{self, Journals, METADATA_DIR, ReplicaLog};
 use crate::world::{Crash, MS, SECOND};
@@ -153,11 +153,11 @@ impl Operator<'_> {
                 && !lost.iter().any(lives))
         })?;
         if self.run.mix.has(Feature::Sites) && survivors.iter().all(|broker| *broker > EAST_BROKERS as i32) {
-            self.ask(survivors[0], reconfigure::request(ALL_BROKERS, &[(ACTIVE_SITE, "west")]), 1)?;
+            self.ask(survivors[0], requests::set_configs(ALL_BROKERS, &[(ACTIVE_SITE, "west")]), 1)?;
             self.pause(0..1_000)?;
         }
         self.until("every partition has a leader", PATIENCE_NS, |it| {
-            let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None);
+            let unclean = requests::elect_unclean_leaders();
             it.ask(survivors[0], unclean, 2)?;
             Ok(partitions(&it.image()).all(|partition| partition.leader.is_some()))
         })?;
@@ -165,7 +165,7 @@ impl Operator<'_> {
         for topic in mix.topics().filter(|_| mix.has(Feature::Tiering)) {
             self.ask(
                 survivors[0],
-                reconfigure::request((TOPIC_RESOURCE, topic.name), &[(DELETE_INHERITED, "true")]),
+                requests::set_configs((TOPIC_RESOURCE, topic.name), &[(DELETE_INHERITED, "true")]),
                 1,
             )?;
         }

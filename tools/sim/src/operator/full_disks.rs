@@ -3,14 +3,13 @@
 //! *Why* the topic is small, and a disk grows once its files are gone: a topic that really fills the disks would make
 //! every audit slow.
 
-use kafka_protocol::messages::DeleteTopicsRequest;
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_client::requests;
 use rand::Rng;
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::{Operator, PATIENCE_NS, Step};
 use crate::check::Checker;
-use crate::client::requests::{self, PRODUCE_VERSION, TIMEOUT_MS, topic_name};
+use crate::client::rpc::{self, PRODUCE_VERSION, TIMEOUT_MS};
 use crate::mix::SNAPSHOT_ENTRIES;
 use crate::world::{Crash, SECOND};
 
@@ -20,7 +19,7 @@ impl Operator<'_> {
     pub(super) fn let_disks_fill(&mut self) -> Step {
         let brokers = self.shuffled(self.all());
         // The second partition stays empty, so each former leader must truncate its leader epoch.
-        self.ask(brokers[0], requests::create_on(TOPIC, 2, &brokers, &[]), 4)?;
+        self.ask(brokers[0], rpc::create_on(TOPIC, 2, &brokers, &[]), 4)?;
         self.grow_ballast()?;
         if self.image().topic_by_name(TOPIC).is_none() || !self.until_whole()? {
             return self.delete_ballast();
@@ -79,12 +78,12 @@ impl Operator<'_> {
         let leader = self.image().topic_by_name(TOPIC).and_then(|topic| topic.partition(0)?.leader);
         let Some(leader) = leader else { return Ok(()) };
         let batch = BatchBuilder::new(self.console.rt.wall_ms()).with(NewRecord::value(b"record")).build();
-        self.ask(leader.0, requests::produce(TOPIC, 0, batch, -1), PRODUCE_VERSION).map(drop)
+        self.ask(leader.0, rpc::produce(TOPIC, 0, batch, -1), PRODUCE_VERSION).map(drop)
     }
 
     fn delete_ballast(&mut self) -> Step {
         self.log(format_args!("deletes {TOPIC}"));
-        let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]);
+        let delete = requests::delete_topic(TOPIC);
         self.demand("the topic is deleted", |it| {
             let broker = it.any();
             let answer = it.ask(broker, delete.clone().with_timeout_ms(TIMEOUT_MS), 5)?;
@@ -96,11 +95,10 @@ impl Operator<'_> {
         let Some(id) = self.image().hidden_topics().find(|it| &*it.name == TOPIC).map(|it| it.id) else {
             return Ok(());
         };
-        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
-        let purge = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let purge = requests::delete_topic_by_id(id.0).with_timeout_ms(TIMEOUT_MS);
         let broker = self.any();
         self.log(format_args!("purges {TOPIC}"));
-        self.ask(broker, purge.with_unknown_tagged_field(requests::DELETED_TAG, Default::default()), 6).map(drop)
+        self.ask(broker, purge.with_unknown_tagged_field(rpc::DELETED_TAG, Default::default()), 6).map(drop)
     }
 
     fn has_file(&self, broker: i32, name: &str) -> bool {

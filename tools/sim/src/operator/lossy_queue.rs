@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
-use kafka_protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
-use kafka_protocol::messages::{CreatePartitionsRequest, FindCoordinatorRequest};
+use kafka_client::requests::{self, text};
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignment;
 use model::{PartitionId, TopicId};
 use rand::Rng;
 use records::batch::batches;
@@ -19,7 +19,7 @@ use crate::check::Checker;
 use crate::check::history::History;
 use crate::check::queue::{Delivery, Verdict, check_all};
 use crate::client::queue::protocol::{self, Ack, Acks, Session, Then, acquired};
-use crate::client::requests::{self, TIMEOUT_MS, text, topic_name};
+use crate::client::rpc::{self, TIMEOUT_MS};
 use crate::console::Console;
 use crate::record::Record;
 use crate::replicas::{Journals, ReplicaLog};
@@ -59,14 +59,14 @@ impl Operator<'_> {
 
     /// Creates the topic and the group, and then adds a partition.
     fn create_jobs(&mut self, pair: [i32; 2]) -> Step<Option<TopicId>> {
-        self.ask(pair[0], requests::create_on(NAME, 1, &pair, &[("min.insync.replicas", "1")]), 4)?;
+        self.ask(pair[0], rpc::create_on(NAME, 1, &pair, &[("min.insync.replicas", "1")]), 4)?;
         let seek = async move |it| protocol::reset(&mut coordinator(&it, pair[0]).await?, NAME, NAME, &[0]).await;
         if !self.until("the group exists", STEP_NS, |it| it.succeeds(seek))? {
             return Ok(None);
         }
         let replicas = CreatePartitionsAssignment::default().with_broker_ids(pair.map(Into::into).to_vec());
-        let topic = CreatePartitionsTopic::default().with_name(topic_name(NAME)).with_count(2);
-        let add = CreatePartitionsRequest::default().with_topics(vec![topic.with_assignments(Some(vec![replicas]))]);
+        let mut add = requests::create_partitions(NAME, 2);
+        add.topics[0].assignments = Some(vec![replicas]);
         self.ask(pair[0], add.with_timeout_ms(TIMEOUT_MS), 3)?;
         Ok(self.image().topic_by_name(NAME).filter(|topic| topic.partition_count() == 2).map(|topic| topic.id))
     }
@@ -192,7 +192,7 @@ fn accepted(count: i16) -> Delivery {
 }
 
 async fn coordinator(console: &Console, asked: i32) -> Result<Wire> {
-    let found = console.ask(asked, &FindCoordinatorRequest::default().with_key(text(NAME)), 3).await?;
+    let found = console.ask(asked, &requests::find_group_coordinator(NAME), 3).await?;
     ensure!(found.error_code == 0, "FindCoordinator: error {}", found.error_code);
     console.connect(found.node_id.0).await
 }

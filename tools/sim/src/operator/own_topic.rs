@@ -1,20 +1,19 @@
 //! Requests for a topic that only the operator uses, and which may therefore lose records.
 
-use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::{DeleteTopicsRequest, ElectLeadersRequest};
+use kafka_client::requests;
 use model::{BrokerId, PartitionId};
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::{Operator, Step};
-use crate::client::requests::{self, PRODUCE_VERSION, TIMEOUT_MS, topic_name};
+use crate::client::rpc::{self, PRODUCE_VERSION, TIMEOUT_MS};
 
 impl Operator<'_> {
     /// Sends a record that is like no other. Returns its offset if it was acknowledged.
     pub(super) fn produce_to(&mut self, broker: i32, topic: &str, partition: i32) -> Step<Option<i64>> {
         let value = format!("record-{}", self.run.world.now_ns());
         let batch = BatchBuilder::new(self.console.rt.wall_ms()).with(NewRecord::value(value.as_bytes())).build();
-        let answer = self.ask(broker, requests::produce(topic, partition, batch, -1), PRODUCE_VERSION)?;
-        Ok(answer.and_then(|it| requests::produced(it).ok()).filter(|it| it.error_code == 0).map(|it| it.base_offset))
+        let answer = self.ask(broker, rpc::produce(topic, partition, batch, -1), PRODUCE_VERSION)?;
+        Ok(answer.and_then(|it| rpc::produced(it).ok()).filter(|it| it.error_code == 0).map(|it| it.base_offset))
     }
 
     /// Asks once for unclean elections in all partitions, and tells the audit that any broker may win them.
@@ -24,13 +23,11 @@ impl Operator<'_> {
         let partitions = 0..topic.partition_count();
         let ids = partitions.clone().map(|partition| PartitionId { topic_id: topic.id, partition });
         self.run.audit.on_failover(ids.map(|id| (id, all.iter().copied().map(BrokerId).collect())).collect());
-        let topic = TopicPartitions::default().with_topic(topic_name(name)).with_partitions(partitions.collect());
-        let unclean = ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(Some(vec![topic]));
+        let unclean = requests::elect_leaders(name, partitions).with_election_type(requests::UNCLEAN_ELECTION);
         self.ask(broker, unclean, 2).map(drop)
     }
 
     pub(super) fn delete_own_topic(&mut self, broker: i32, name: &str) -> Step {
-        let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(name)]);
-        self.ask(broker, delete.with_timeout_ms(TIMEOUT_MS), 5).map(drop)
+        self.ask(broker, requests::delete_topic(name).with_timeout_ms(TIMEOUT_MS), 5).map(drop)
     }
 }

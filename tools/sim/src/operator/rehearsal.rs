@@ -8,8 +8,7 @@ use std::net::IpAddr;
 
 use extensions::RESTORE_TAG;
 use extensions::restore::Source;
-use kafka_protocol::messages::CreateTopicsRequest;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_client::requests;
 use model::{BrokerId, PartitionId, kafka_id};
 use records::batch::{BatchBuilder, NewRecord};
 use storage::disk::Disk;
@@ -17,8 +16,8 @@ use tier::Name;
 
 use super::{Operator, Step, failover};
 use crate::check::Checker;
-use crate::client::reconfigure::{self, TOPIC_RESOURCE};
-use crate::client::requests::{self, PRODUCE_VERSION, TIMEOUT_MS, topic_name};
+use crate::client::reconfigure::TOPIC_RESOURCE;
+use crate::client::rpc::{self, PRODUCE_VERSION, TIMEOUT_MS};
 use crate::process::{Broker, Running, WITH_STORE};
 use crate::replicas;
 use crate::world::{Crash, MS, MachineId, SECOND};
@@ -53,10 +52,10 @@ impl Operator<'_> {
         self.run.world.start(machine, 2);
         self.until("the copy is ready", 10 * SECOND, |_| Ok(running.is_ready()))?;
         let configs = [("min.insync.replicas", "1"), ("segment.ms", "100")];
-        self.ask(address, reconfigure::request((TOPIC_RESOURCE, topic), &configs), 1)?;
+        self.ask(address, requests::set_configs((TOPIC_RESOURCE, topic), &configs), 1)?;
         for partition in (0..self.run.mix.records.partitions).cycle().take(20) {
             let batch = BatchBuilder::new(self.console.rt.wall_ms()).with(NewRecord::value(b"rehearsal")).build();
-            self.ask(address, requests::produce(topic, partition, batch, 1), PRODUCE_VERSION)?;
+            self.ask(address, rpc::produce(topic, partition, batch, 1), PRODUCE_VERSION)?;
             self.pass(400 * MS)?;
         }
         self.run.world.crash(machine, Crash::Power);
@@ -77,10 +76,8 @@ impl Operator<'_> {
         let Some(topic) = before.topic_by_name(name) else { return Ok(()) };
         let (id, owner) = (kafka_id::to_text(topic.tier_folder().0), tier::owner(&before, topic.id));
         let source = Source { id: &id, writer: Some(&format!("{owner:x}")), allows_missing: true }.to_text();
-        let wanted = CreatableTopic::default().with_name(topic_name(name)).with_replication_factor(1);
-        let wanted = wanted.with_unknown_tagged_field(RESTORE_TAG, source.into());
-        let answer =
-            self.ask(address, CreateTopicsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS), 7)?;
+        let request = requests::create_topic_from(name, 1, RESTORE_TAG, source).with_timeout_ms(TIMEOUT_MS);
+        let answer = self.ask(address, request, 7)?;
         self.pass(100 * MS)?;
         self.run.world.crash(machine, Crash::Power);
         let (restored, after) = (running.image(), self.image());

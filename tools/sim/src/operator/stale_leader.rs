@@ -8,7 +8,7 @@ use model::PartitionId;
 use super::{Operator, PATIENCE_NS, Step};
 use crate::check::history::History;
 use crate::check::{Checker, tier};
-use crate::client::requests;
+use crate::client::rpc;
 use crate::uploads::Uploads;
 use crate::world::{Crash, SECOND};
 
@@ -21,7 +21,7 @@ impl Operator<'_> {
         }
         let brokers = self.shuffled(self.all());
         let configs = [&self.run.mix.eager_tiering()[..], &[("min.insync.replicas", "1")]].concat();
-        self.ask(brokers[0], requests::create_on(TOPIC, 1, &brokers[..2], &configs), 4)?;
+        self.ask(brokers[0], rpc::create_on(TOPIC, 1, &brokers[..2], &configs), 4)?;
         let Some(topic_id) = self.image().topic_by_name(TOPIC).map(|topic| topic.id) else { return Ok(()) };
         self.replace_leader(PartitionId { topic_id, partition: 0 }, brokers[0], brokers[1])?;
         self.start(&brokers);

@@ -1,11 +1,11 @@
 //! The deletion of the wrong topic.
 
 use cluster::limits::DISK_CHECK_INTERVAL;
-use kafka_protocol::messages::DeleteTopicsRequest;
+use kafka_client::requests;
 use rand::seq::IteratorRandom;
 
 use super::{Operator, PATIENCE_NS, Step};
-use crate::client::requests::{TIMEOUT_MS, topic_name, undelete};
+use crate::client::rpc::{TIMEOUT_MS, undelete};
 use crate::world::Crash;
 
 impl Operator<'_> {
@@ -21,8 +21,7 @@ impl Operator<'_> {
         let id = self.image().topic_by_name(name).expect("the cluster is whole").id;
         self.log(format_args!("deletes {name}"));
         self.run.status.on_deleted(name, u64::MAX);
-        let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(name)]);
-        self.ask(broker, delete.with_timeout_ms(TIMEOUT_MS), 5)?;
+        self.ask(broker, requests::delete_topic(name).with_timeout_ms(TIMEOUT_MS), 5)?;
         self.pause(1..2_000)?;
         if self.run.world.chance(2) {
             self.crash(&[broker], Crash::Power);

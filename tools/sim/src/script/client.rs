@@ -3,23 +3,17 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use kafka_client::requests::{self, text, topic_name};
 use kafka_protocol::ResponseError;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, DeleteRecordsRequest, ElectLeadersRequest, FetchRequest,
-    ListOffsetsRequest, MetadataRequest, ProduceRequest,
-};
+use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ProduceRequest};
 use kafka_protocol::protocol::Request;
 use kafka_protocol::records::RecordBatchDecoder;
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::{Cluster, TOPIC};
-use crate::client::requests::{self, PRODUCE_VERSION, text, topic_name};
+use crate::client::rpc::{self, PRODUCE_VERSION};
 use crate::console::Pending;
 
 /// Values of `acks`.
@@ -42,7 +36,7 @@ impl Cluster {
 
     /// Creates the topic with all partitions on `replicas`, and waits until the first of them leads.
     pub(crate) fn create_topic(&mut self, partitions: i32, replicas: &[i32], configs: &[(&str, &str)]) {
-        let request = requests::create_on(TOPIC, partitions, replicas, configs).with_timeout_ms(TIMEOUT_MS);
+        let request = requests::create_topic_on(TOPIC, partitions, replicas, configs).with_timeout_ms(TIMEOUT_MS);
         let created = self.ask(replicas[0], request, 4).topics.remove(0);
         assert_eq!(created.error_code, 0, "{:?}", created.error_message);
         (0..partitions).for_each(|partition| self.until_led(replicas[0], partition));
@@ -75,18 +69,18 @@ impl Cluster {
     ) -> Pending<Outcome> {
         let batch = BatchBuilder::new(self.console.rt.wall_ms()).in_transaction(producer);
         let batch = batch.producer(producer.id, producer.epoch, 0).with(NewRecord::value(b"record"));
-        let request = requests::produce(TOPIC, 0, batch.build(), ALL).with_transactional_id(Some(text(id).into()));
+        let request = rpc::produce(TOPIC, 0, batch.build(), ALL).with_transactional_id(Some(text(id).into()));
         self.begin_request(broker, request, 12)
     }
 
     pub(crate) fn begin_batch(&self, broker: i32, partition: i32, batch: BatchBuilder, acks: i16) -> Pending<Outcome> {
-        self.begin_request(broker, requests::produce(TOPIC, partition, batch.build(), acks), PRODUCE_VERSION)
+        self.begin_request(broker, rpc::produce(TOPIC, partition, batch.build(), acks), PRODUCE_VERSION)
     }
 
     fn begin_request(&self, broker: i32, request: ProduceRequest, version: i16) -> Pending<Outcome> {
         let request = request.with_timeout_ms(TIMEOUT_MS);
         self.console.begin(async move |console| {
-            let answer = requests::produced(console.ask(broker, &request, version).await?).expect("it has one");
+            let answer = rpc::produced(console.ask(broker, &request, version).await?).expect("it has one");
             outcome(answer.error_code, answer.base_offset)
         })
     }
@@ -107,10 +101,7 @@ impl Cluster {
     pub(crate) fn read(&mut self, broker: i32, partition: i32) -> Result<Vec<Bytes>, ResponseError> {
         let mut values = Vec::new();
         loop {
-            let wanted = FetchPartition::default().with_partition(partition).with_partition_max_bytes(1 << 20);
-            let wanted = wanted.with_fetch_offset(values.len() as i64);
-            let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![wanted]);
-            let request = FetchRequest::default().with_topics(vec![topic]);
+            let request = requests::fetch(TOPIC, partition, values.len() as i64, 1 << 20);
             let part = self.ask(broker, request, 11).responses.remove(0).partitions.remove(0);
             let high_watermark = outcome(part.error_code, part.high_watermark)?;
             let sets = RecordBatchDecoder::decode_all(&mut part.records.unwrap_or_default()).expect("valid batches");
@@ -123,18 +114,14 @@ impl Cluster {
 
     /// Deletes the records below an offset, with a timeout of one second. Returns the log start.
     pub(crate) fn delete_records(&mut self, broker: i32, partition: i32, end_offset: i64) -> Outcome {
-        let wanted = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(end_offset);
-        let topic = DeleteRecordsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![wanted]);
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1_000);
+        let request = requests::delete_records(TOPIC, [(partition, end_offset)]).with_timeout_ms(1_000);
         let part = self.ask(broker, request, 1).topics.remove(0).partitions.remove(0);
         outcome(part.error_code, part.low_watermark)
     }
 
     /// Whether the broker serves clients as the partition's leader.
     pub(crate) fn leads(&mut self, broker: i32, partition: i32) -> bool {
-        let earliest = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-2);
-        let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![earliest]);
-        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let request = requests::list_offsets(TOPIC, partition, requests::EARLIEST);
         let answer = self.run(async move |console| console.ask(broker, &request, 5).await);
         answer.is_ok_and(|answer| answer.topics[0].partitions[0].error_code == 0)
     }
@@ -147,7 +134,7 @@ impl Cluster {
 
     /// Asks a broker for the leader of the first partition.
     pub(crate) fn leader_told_by(&mut self, broker: i32) -> i32 {
-        self.ask(broker, MetadataRequest::default().with_topics(None), 12).topics[0].partitions[0].leader_id.0
+        self.ask(broker, requests::metadata_of_all_topics(), 12).topics[0].partitions[0].leader_id.0
     }
 
     /// Asks the controller to make `leader` the preferred leader of these partitions, and to elect it. It must be in sync.
@@ -159,9 +146,8 @@ impl Cluster {
         });
         let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(reordered.collect());
         let reorder = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-        let topic = TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(partitions.collect());
-        let (elect, controller) =
-            (ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic])), self.controller());
+        let elect = requests::elect_leaders(TOPIC, partitions);
+        let controller = self.controller();
         self.console.begin(async move |console| {
             console.ask(controller, &reorder, 1).await.expect("the controller answers");
             let elected = console.ask(controller, &elect, 2).await.expect("the controller answers");
@@ -174,9 +160,7 @@ impl Cluster {
 
     /// Moves partition 0 to this broker alone, and waits until it leads.
     pub(crate) fn move_to(&mut self, broker: i32) {
-        let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(broker)]));
-        let topic = ReassignableTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![partition]);
-        self.ask(broker, AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 1);
+        self.ask(broker, requests::reassign(TOPIC, 0, Some(&[broker])), 1);
         self.until_led(broker, 0);
     }
 

@@ -3,15 +3,15 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ShareGroupHeartbeatResponse;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
-use kafka_protocol::messages::{FindCoordinatorRequest, ShareGroupHeartbeatResponse};
 
 use super::client::outcome;
 use super::{Cluster, TOPIC};
 use crate::client::queue::protocol::{self, Ack, Acks, Session, Then, acquired};
 use crate::client::reconfigure::GROUP_RESOURCE;
-use crate::client::requests::text;
 use crate::console::Pending;
 use crate::world::MS;
 
@@ -30,7 +30,8 @@ fn error_of(error: anyhow::Error) -> ResponseError {
 
 impl Cluster {
     pub(crate) fn coordinator(&mut self) -> i32 {
-        let (request, mut coordinator) = (FindCoordinatorRequest::default().with_key(text(GROUP)), -1);
+        let request = requests::find_group_coordinator(GROUP);
+        let mut coordinator = -1;
         let asked = self.brokers().into_iter().find(|it| self.is_up(*it)).expect("a broker runs");
         self.until("the group has a coordinator", |it| {
             coordinator = it.ask(asked, request.clone(), 3).node_id.0;

@@ -2,10 +2,8 @@
 
 use std::ops::Range;
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_client::requests;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use metadata::image::Tier;
 use model::BrokerId;
 use records::batch::batches;
@@ -15,7 +13,7 @@ use super::{ALL, Cluster, TOPIC};
 use crate::check::tier::Objects;
 use crate::check::transactions::filter::Filter;
 use crate::client::reconfigure::{self, TOPIC_RESOURCE};
-use crate::client::requests::{READ_COMMITTED, topic_name};
+use crate::client::rpc::READ_COMMITTED;
 use crate::process::WITH_STORE;
 use crate::record::Record;
 use crate::uploads::Uploads;
@@ -55,7 +53,7 @@ impl Cluster {
     }
 
     pub(crate) fn alter(&mut self, resource: (i8, &str), configs: &[(&str, &str)]) {
-        let answer = self.ask(self.controller(), reconfigure::request(resource, configs), 1).responses.remove(0);
+        let answer = self.ask(self.controller(), requests::set_configs(resource, configs), 1).responses.remove(0);
         assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
     }
 
@@ -100,21 +98,15 @@ impl Cluster {
 
     /// Sends ListOffsets with a timestamp, or with one of Kafka's negative values.
     pub(crate) fn list_offset(&mut self, broker: i32, timestamp: i64) -> Outcome {
-        let wanted = ListOffsetsPartition::default().with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![wanted]);
-        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let request = requests::list_offsets(TOPIC, 0, timestamp);
         let part = self.ask(broker, request, 9).topics.remove(0).partitions.remove(0);
         outcome(part.error_code, part.offset)
     }
 
     /// Sends one read_committed fetch, which may wait for ten seconds, with an offset for each of the first partitions.
     pub(crate) fn fetch(&mut self, broker: i32, offsets: &[i64]) -> Vec<PartitionData> {
-        let wanted = (0..).zip(offsets).map(|(partition, offset)| {
-            let wanted = FetchPartition::default().with_partition(partition).with_fetch_offset(*offset);
-            wanted.with_partition_max_bytes(1 << 20)
-        });
-        let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(wanted.collect());
-        let request = FetchRequest::default().with_isolation_level(READ_COMMITTED).with_topics(vec![topic]);
+        let offsets = (0..).zip(offsets.iter().copied());
+        let request = requests::fetch_partitions(TOPIC, offsets, 1 << 20).with_isolation_level(READ_COMMITTED);
         self.ask(broker, request.with_min_bytes(1).with_max_wait_ms(10_000), 11).responses.remove(0).partitions
     }
 

@@ -1,8 +1,7 @@
 //! Tests of deleting records and topics on all replicas.
 
+use kafka_client::requests;
 use kafka_protocol::ResponseError::RequestTimedOut;
-use kafka_protocol::messages::DeleteTopicsRequest;
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use records::batch::{BatchBuilder, NewRecord};
 use storage::disk::{DiskErrorReason, Fault, FaultOn};
 
@@ -20,8 +19,7 @@ fn with_twenty_records(seed: u64, brokers: usize) -> Cluster {
 
 fn delete_topic(cluster: &mut Cluster, via: i32) {
     let id = cluster.image().topics().next().expect("it was created").id;
-    let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
-    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
+    let request = requests::delete_topic_by_id(id.0).with_timeout_ms(30_000);
     assert_eq!(cluster.ask(via, request, 6).responses[0].error_code, 0);
 }
 

@@ -2,15 +2,16 @@
 
 use std::path::Path;
 
+use kafka_client::requests::{self, topic_name};
 use kafka_protocol::messages::DeleteTopicsRequest;
 use storage::disk::{DiskErrorReason, Fault, FaultOn};
 
-use crate::client::requests::{create_on, topic_name};
+use crate::client::rpc::create_on;
 use crate::script::{ALL, Cluster, LEADER, TOPIC};
 use crate::world::{Crash, SECOND};
 
 fn delete_topic(cluster: &mut Cluster, via: i32) {
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(30_000);
+    let request = requests::delete_topic(TOPIC).with_timeout_ms(30_000);
     assert_eq!(cluster.ask(via, request, 5).responses[0].error_code, 0);
 }
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::{ApiVersionsRequest, SaslAuthenticateRequest};
+use kafka_client::requests;
+use kafka_protocol::messages::ApiVersionsRequest;
 use metrics::{CloseReason, RefusalReason};
 
 use crate::client::access::requests::{create_user, log_in};
@@ -134,7 +135,7 @@ fn large_requests_that_stay_incomplete_give_up_their_memory() {
     let mut prompt = wires.remove(0);
     let _stalled = Vec::from_iter(wires.into_iter().map(|wire| send_raw(&mut cluster, wire, beginning.clone())));
     cluster.pass(100 * MS);
-    let request = SaslAuthenticateRequest::default().with_auth_bytes(vec![0; 6_000].into());
+    let request = requests::sasl_authenticate(vec![0; 6_000]);
     assert!(cluster.run(async move |_| prompt.ask(&request, 2).await).is_ok());
     assert_eq!(closed(&cluster, CloseReason::LoginDisplaced), 1);
 }

@@ -1,10 +1,8 @@
 //! Tests of an operator's slips: each costs time, and no record.
 
-use kafka_protocol::messages::AlterReplicaLogDirsRequest;
-use kafka_protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use kafka_client::requests;
 use net::stream::sim::SimNetOptions;
 
-use crate::client::requests::{text, topic_name};
 use crate::replicas;
 use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
@@ -163,9 +161,7 @@ fn a_replica_that_was_moving_to_a_replaced_disk_is_lost_only_once() {
     cluster.produce_batch(1, 0, 1);
     let place = |it: &Cluster| replicas::places(it.disk(3)).replicas.values().next().copied();
     let first = place(&cluster);
-    let topic = AlterReplicaLogDirTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
-    let dir = AlterReplicaLogDir::default().with_path(text("/more")).with_topics(vec![topic]);
-    cluster.ask(3, AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]), 2);
+    cluster.ask(3, requests::move_to_log_dir("/more", TOPIC, &[0]), 2);
     cluster.until("the move begins", |it| place(it) != first);
     let replaced = place(&cluster);
     cluster.crash(3, Crash::Kill);

@@ -1,21 +1,17 @@
 //! Tests of requests that a client sends without awaiting the responses: they share flushes, and keep their order.
 
 use anyhow::Result;
-use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_client::requests;
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, EndTxnRequest, HeartbeatRequest, OffsetCommitRequest, ShareAcknowledgeRequest,
-    TxnOffsetCommitRequest,
+    EndTxnRequest, HeartbeatRequest, OffsetCommitRequest, ShareAcknowledgeRequest, TxnOffsetCommitRequest,
 };
 
 use super::transactions::init_producer;
 use crate::client::queue::protocol::Ack;
-use crate::client::requests::{self, OFFSET_COMMIT_VERSION, text, topic_name};
+use crate::client::rpc::{self, OFFSET_COMMIT_VERSION};
 use crate::console::Console;
 use crate::script::{Cluster, TOPIC};
 use crate::world::SECOND;
@@ -28,8 +24,8 @@ fn with_a_coordinator() -> Cluster {
     cluster.create_topic(1, &[1], &[]);
     cluster.coordinator();
     cluster.until("the coordinator has loaded", |it| {
-        it.ask(1, requests::commit(GROUP, TOPIC, &[(0, 0)]), OFFSET_COMMIT_VERSION).topics[0].partitions[0].error_code
-            == 0
+        let commit = requests::commit_offsets(GROUP, TOPIC, [(0, 0)]);
+        it.ask(1, commit, OFFSET_COMMIT_VERSION).topics[0].partitions[0].error_code == 0
     });
     cluster
 }
@@ -48,18 +44,18 @@ fn assert_shares_flushes(cluster: &mut Cluster, work: impl AsyncFnOnce(Console) 
 async fn commit_between_heartbeats(console: Console) -> Result<()> {
     let mut wire = console.connect(1).await?;
     for offset in 1..=COUNT {
-        wire.send(&requests::commit(GROUP, TOPIC, &[(0, offset)]), OFFSET_COMMIT_VERSION).await?;
-        wire.send(&HeartbeatRequest::default().with_group_id(text(GROUP).into()), 4).await?;
+        wire.send(&requests::commit_offsets(GROUP, TOPIC, [(0, offset)]), OFFSET_COMMIT_VERSION).await?;
+        wire.send(&requests::heartbeat(GROUP, "", 0), 4).await?;
     }
-    requests::send_offset_fetch(&mut wire, GROUP, TOPIC, &[0]).await?;
+    rpc::send_offset_fetch(&mut wire, GROUP, TOPIC, &[0]).await?;
     // The fetch must not see this commit.
-    wire.send(&requests::commit(GROUP, TOPIC, &[(0, 0)]), OFFSET_COMMIT_VERSION).await?;
+    wire.send(&requests::commit_offsets(GROUP, TOPIC, [(0, 0)]), OFFSET_COMMIT_VERSION).await?;
     for _ in 1..=COUNT {
         let answer = wire.receive::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION).await?;
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         wire.receive::<HeartbeatRequest>(4).await?;
     }
-    assert_eq!(requests::receive_committed(&mut wire).await?, [(0, COUNT)]);
+    assert_eq!(rpc::receive_committed(&mut wire).await?, [(0, COUNT)]);
     wire.receive::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION).await.map(drop)
 }
 
@@ -67,13 +63,8 @@ async fn commit_between_heartbeats(console: Console) -> Result<()> {
 fn commits_share_flushes_also_under_a_quota() {
     let mut cluster = with_a_coordinator();
     assert_shares_flushes(&mut cluster, commit_between_heartbeats);
-    let everyone = EntityData::default().with_entity_type(text("client-id")).with_entity_name(None);
-    let quota = OpData::default().with_key(text("request_percentage")).with_value(50.0);
-    let entry = EntryData::default().with_entity(vec![everyone]).with_ops(vec![quota]);
-    assert_eq!(
-        cluster.ask(1, AlterClientQuotasRequest::default().with_entries(vec![entry]), 1).entries[0].error_code,
-        0
-    );
+    let quota = requests::alter_quota(&[("client-id", None)], "request_percentage", Some(50.0));
+    assert_eq!(cluster.ask(1, quota, 1).entries[0].error_code, 0);
     assert_shares_flushes(&mut cluster, commit_between_heartbeats);
 }
 
@@ -85,7 +76,7 @@ fn waiting_commits_take_a_part_of_the_budget_which_outlasts_their_connection() {
     cluster.disk(1).stall_until(cluster.now_ns() + 4 * SECOND);
     let sent = cluster.run(async |console| {
         let mut wire = console.connect(1).await?;
-        let request = requests::commit(GROUP, TOPIC, &[(0, 1); 1_000]);
+        let request = requests::commit_offsets(GROUP, TOPIC, [(0, 1); 1_000]);
         for _ in 0..40 {
             wire.send(&request, OFFSET_COMMIT_VERSION).await?;
         }
@@ -106,18 +97,10 @@ fn commits_in_a_transaction_share_flushes() {
     assert_shares_flushes(&mut cluster, async move |console| {
         let mut wire = console.connect(1).await?;
         for offset in 1..=COUNT {
-            let partition = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
-            let topic = TxnOffsetCommitRequestTopic::default().with_name(topic_name(TOPIC));
-            let request = TxnOffsetCommitRequest::default()
-                .with_transactional_id(text("id").into())
-                .with_group_id(text(GROUP).into())
-                .with_producer_id(producer.id.0.into())
-                .with_producer_epoch(producer.epoch)
-                .with_topics(vec![topic.with_partitions(vec![partition])]);
+            let request = requests::txn_offset_commit("id", producer.id.0, producer.epoch, GROUP, TOPIC, 0, offset);
             wire.send(&request, 5).await?;
         }
-        let end = EndTxnRequest::default().with_transactional_id(text("id").into()).with_committed(true);
-        wire.send(&end.with_producer_id(producer.id.0.into()).with_producer_epoch(producer.epoch), 5).await?;
+        wire.send(&requests::end_txn("id", producer.id.0, producer.epoch, true), 5).await?;
         for _ in 1..=COUNT {
             assert_eq!(wire.receive::<TxnOffsetCommitRequest>(5).await?.topics[0].partitions[0].error_code, 0);
         }
@@ -125,8 +108,7 @@ fn commits_in_a_transaction_share_flushes() {
         Ok(())
     });
     cluster.until("the last offset counts", |it| {
-        let fetched =
-            it.run(async |console| requests::committed(&mut console.connect(1).await?, GROUP, TOPIC, &[0]).await);
+        let fetched = it.run(async |console| rpc::committed(&mut console.connect(1).await?, GROUP, TOPIC, &[0]).await);
         fetched.is_ok_and(|offsets| offsets == [(0, COUNT)])
     });
 }
@@ -146,11 +128,8 @@ fn acknowledgements_of_shared_records_share_flushes() {
             let batches = vec![batch.with_acknowledge_types(vec![Ack::Accept as i8])];
             let partition = AcknowledgePartition::default().with_acknowledgement_batches(batches);
             let topic = AcknowledgeTopic::default().with_topic_id(session.topic_id.0).with_partitions(vec![partition]);
-            let request = ShareAcknowledgeRequest::default()
-                .with_group_id(Some(session.group.clone().into()))
-                .with_member_id(Some(session.member.clone()))
-                .with_share_session_epoch(session_epoch)
-                .with_topics(vec![topic]);
+            let request =
+                requests::share_acknowledge(&session.group, &session.member, session_epoch).with_topics(vec![topic]);
             session.wire.send(&request, 2).await?;
         }
         for _ in 0..COUNT {

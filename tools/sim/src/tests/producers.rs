@@ -1,12 +1,12 @@
 //! Tests of idempotent producers whose batches are in flight while their partition gets a new leader.
 
+use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber, TransactionAbortable};
-use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest};
 use model::ProducerId;
 use model::transaction::Producer;
 use records::batch::{BatchBuilder, NewRecord};
 
-use crate::client::requests::{self, text};
+use crate::client::rpc;
 use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
 
@@ -93,15 +93,14 @@ fn a_transaction_can_be_aborted_if_a_new_replica_has_no_memory_for_its_deleted_b
         cluster.create_topic(1, &[1], &[]);
         let mut producer = Producer { id: ProducerId(-1), epoch: -1 };
         cluster.until("the producer has an id", |it| {
-            let found = it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(ID)), 3);
-            let request = InitProducerIdRequest::default().with_transactional_id(Some(text(ID).into()));
-            let answer = it.ask(found.node_id.0.max(1), request.with_transaction_timeout_ms(60_000), 4);
+            let found = it.ask(1, requests::find_transaction_coordinator(ID), 3);
+            let answer = it.ask(found.node_id.0.max(1), requests::init_transactional_producer(ID, 60_000), 4);
             producer = Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch };
             answer.error_code == 0
         });
         let send = |cluster: &mut Cluster, broker, sequence, version| {
             let batch = BatchBuilder::new(-1).in_transaction(producer).producer(producer.id, producer.epoch, sequence);
-            let request = requests::produce(TOPIC, 0, batch.with(NewRecord::value(b"record")).build(), ALL);
+            let request = rpc::produce(TOPIC, 0, batch.with(NewRecord::value(b"record")).build(), ALL);
             let answer = cluster.ask(broker, request.with_transactional_id(Some(text(ID).into())), version);
             answer.responses[0].partition_responses[0].error_code
         };

@@ -7,11 +7,9 @@ mod losses;
 mod members;
 mod starts;
 
-use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
-use kafka_protocol::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use kafka_client::requests;
 use model::injected::ShareFaults;
 
-use crate::client::requests::topic_name;
 use crate::script::Cluster;
 use crate::script::queues::Worker;
 
@@ -58,10 +56,7 @@ fn apart(faults: ShareFaults) -> (Cluster, [i32; 3]) {
     });
     let [follower, leader, coordinator] = cluster.controller_and_others();
     cluster.coordinator();
-    let partition = ReassignablePartition::default().with_replicas(Some(vec![coordinator.into()]));
-    let topic =
-        ReassignableTopic::default().with_name(topic_name("__consumer_offsets")).with_partitions(vec![partition]);
-    cluster.ask(follower, AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]), 1);
+    cluster.ask(follower, requests::reassign("__consumer_offsets", 0, Some(&[coordinator])), 1);
     cluster.until("the coordinator has moved", |it| it.coordinator() == coordinator);
     cluster.create_topic(1, &[leader, follower], &[("min.insync.replicas", "1")]);
     cluster.produce_batch(leader, 0, 10);

@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError::{
 use kafka_protocol::messages::ApiVersionsRequest;
 use records::batch::{BatchBuilder, NewRecord};
 
-use crate::client::requests::{self, PRODUCE_VERSION};
+use crate::client::rpc::{self, PRODUCE_VERSION};
 use crate::script::{ALL, Cluster, LEADER, TOPIC};
 use crate::world::{Crash, DATA_DIRS, MS, SECOND};
 
@@ -344,7 +344,7 @@ fn a_former_leader_closes_the_connection_of_a_producer_without_acks() {
         cluster.run(async |console| {
             let mut wire = console.connect(1).await.expect("it listens");
             let batch = BatchBuilder::new(0).with(NewRecord::value(b"record")).build();
-            wire.tell(&requests::produce(TOPIC, 0, batch, 0), PRODUCE_VERSION).await.expect("it is open");
+            wire.tell(&rpc::produce(TOPIC, 0, batch, 0), PRODUCE_VERSION).await.expect("it is open");
             wire.ask(&ApiVersionsRequest::default(), 0).await.is_ok()
         })
     };

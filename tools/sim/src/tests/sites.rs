@@ -1,8 +1,7 @@
 //! Tests of a failover to another site.
 
-use kafka_protocol::messages::ElectLeadersRequest;
+use kafka_client::requests;
 
-use crate::client::reconfigure;
 use crate::script::{ALL, Cluster};
 use crate::world::{Crash, SECOND};
 
@@ -33,8 +32,9 @@ fn the_only_broker_of_an_asynchronous_site_takes_writes_after_a_failover() {
     cluster.until("west is live", |it| it.image_of(3).is_some_and(|image| image.live_brokers().count() == 1));
     cluster.pass(5 * SECOND);
 
-    assert_eq!(cluster.ask(3, reconfigure::request((4, ""), &[("active.site", "west")]), 1).responses[0].error_code, 0);
-    cluster.ask(3, ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None), 2);
+    let activate_west = requests::set_configs((4, ""), &[("active.site", "west")]);
+    assert_eq!(cluster.ask(3, activate_west, 1).responses[0].error_code, 0);
+    cluster.ask(3, requests::elect_unclean_leaders(), 2);
     cluster.until_led(3, 0);
     cluster.until("east is asynchronous", |it| it.partition(0).asynchronous.len() == 2);
     cluster.until("west takes a record", |it| it.produce(3, 0, b"west", ALL).is_ok());

@@ -1,11 +1,12 @@
 //! A follower with a slow disk leaves the ISR only while the operator asks for that.
 
-use crate::client::reconfigure;
+use kafka_client::requests;
+
 use crate::script::Cluster;
 use crate::world::{MS, SECOND};
 
 fn set_margin(cluster: &mut Cluster, ms: &str) {
-    let for_all_brokers = reconfigure::request((4, ""), &[("replica.lag.slow.ms", ms)]);
+    let for_all_brokers = requests::set_configs((4, ""), &[("replica.lag.slow.ms", ms)]);
     assert_eq!(cluster.ask(1, for_all_brokers, 1).responses[0].error_code, 0);
 }
 

@@ -1,14 +1,10 @@
 //! Tests of transactions that their coordinator or a leader cannot serve.
 
+use kafka_client::requests;
 use kafka_protocol::ResponseError::{NotCoordinator, NotEnoughReplicas, TransactionAbortable, UnknownTopicOrPartition};
-use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, DeleteTopicsRequest, FindCoordinatorRequest, InitProducerIdRequest,
-};
 use model::ProducerId;
 use model::transaction::Producer;
 
-use crate::client::requests::{text, topic_name};
 use crate::script::{Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
 
@@ -18,12 +14,11 @@ const ID: &str = "shop";
 pub(super) fn init_producer(cluster: &mut Cluster, id: &str, timeout_ms: i32) -> (Producer, i32) {
     let (mut coordinator, mut producer) = (-1, None);
     cluster.until("the id has a coordinator", |it| {
-        coordinator = it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(id)), 3).node_id.0;
+        coordinator = it.ask(1, requests::find_transaction_coordinator(id), 3).node_id.0;
         coordinator > 0
     });
     cluster.until("the producer has an id", |it| {
-        let request = InitProducerIdRequest::default().with_transactional_id(Some(text(id).into()));
-        let answer = it.ask(coordinator, request.with_transaction_timeout_ms(timeout_ms), 4);
+        let answer = it.ask(coordinator, requests::init_transactional_producer(id, timeout_ms), 4);
         producer = Some(Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch });
         answer.error_code == 0
     });
@@ -66,7 +61,7 @@ fn a_request_stops_waiting_for_the_coordinator_when_its_topic_is_deleted() {
     cluster.crash(coordinator, Crash::Kill);
     let waiting = cluster.begin_transaction(leader, ID, producer);
     cluster.pass(3 * SECOND);
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(30_000);
+    let request = requests::delete_topic(TOPIC).with_timeout_ms(30_000);
     assert_eq!(cluster.ask(leader, request, 4).responses[0].error_code, 0);
     let deleted_ns = cluster.world.now_ns();
     assert_eq!(cluster.finish(waiting), Err(NotEnoughReplicas));
@@ -95,11 +90,7 @@ fn a_log_that_is_full_of_aborts_across_segments_takes_only_64_transactions_at_on
 #[test]
 fn only_the_coordinator_refuses_to_add_an_unknown_topic() {
     let (mut cluster, producer, coordinator, other) = with_a_producer();
-    let topic = AddPartitionsToTxnTopic::default().with_name(topic_name("gone")).with_partitions(vec![0]);
-    let add = AddPartitionsToTxnRequest::default()
-        .with_v3_and_below_transactional_id(text(ID).into())
-        .with_v3_and_below_producer_id(producer.id.0.into())
-        .with_v3_and_below_topics(vec![topic]);
+    let add = requests::add_partitions_to_txn(ID, producer.id.0, 0, "gone", &[0]);
     for (broker, error) in [(other, NotCoordinator), (coordinator, UnknownTopicOrPartition)] {
         let topics = cluster.ask(broker, add.clone(), 3).results_by_topic_v3_and_below;
         assert_eq!(topics[0].results_by_partition[0].partition_error_code, error.code());

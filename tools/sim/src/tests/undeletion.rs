@@ -1,15 +1,12 @@
 //! Tests of producers and groups that keep running while their topic is deleted and undeleted.
 
+use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError::TransactionAbortable;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_protocol::messages::{
-    DeleteTopicsRequest, EndTxnRequest, FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest,
-};
 use model::{ProducerId, TopicId};
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::transactions::init_producer;
-use crate::client::requests::{self, text, topic_name};
+use crate::client::rpc;
 use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
 
@@ -21,13 +18,13 @@ fn alone(settings: &[(&'static str, &'static str)]) -> Cluster {
 
 pub(super) fn delete(cluster: &mut Cluster) -> TopicId {
     let id = cluster.image().topic_by_name(TOPIC).expect("it is listed").id;
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]).with_timeout_ms(30_000);
+    let request = requests::delete_topic(TOPIC).with_timeout_ms(30_000);
     assert_eq!(cluster.ask(1, request, 5).responses[0].error_code, 0);
     id
 }
 
 pub(super) fn undelete(cluster: &mut Cluster, id: TopicId) {
-    assert_eq!(cluster.ask(1, requests::undelete(id, TOPIC), 7).topics[0].error_code, 0);
+    assert_eq!(cluster.ask(1, rpc::undelete(id, TOPIC), 7).topics[0].error_code, 0);
     cluster.until_led(1, 0);
 }
 
@@ -143,14 +140,13 @@ fn a_batch_that_may_leave_a_gap_begins_no_transaction_by_itself() {
     let producer = init_producer(&mut cluster, "id", 60_000).0;
     let begun = cluster.begin_transaction(1, "id", producer);
     assert_eq!(cluster.finish(begun), Ok(0));
-    let abort = EndTxnRequest::default().with_transactional_id(text("id").into());
-    let abort = abort.with_producer_id(producer.id.0.into()).with_producer_epoch(producer.epoch);
+    let abort = requests::end_txn("id", producer.id.0, producer.epoch, false);
     assert_eq!(cluster.ask(1, abort, 3).error_code, 0);
     cluster.until("the marker is written", |it| it.offsets(1, 0) == Some([0, 2, 2]));
     let id = delete(&mut cluster);
     undelete(&mut cluster, id);
     let batch = BatchBuilder::new(-1).in_transaction(producer).producer(producer.id, producer.epoch, 7);
-    let request = requests::produce(TOPIC, 0, batch.with(NewRecord::value(b"late")).build(), ALL);
+    let request = rpc::produce(TOPIC, 0, batch.with(NewRecord::value(b"late")).build(), ALL);
     let answer = cluster.ask(1, request.with_transactional_id(Some(text("id").into())), 11);
     assert_eq!(answer.responses[0].partition_responses[0].error_code, TransactionAbortable.code());
 }
@@ -160,11 +156,9 @@ fn offsets_are_parked_however_low_the_limit_for_batches_is() {
     // This is enough for a commit, but not for the two records that move it.
     let mut cluster = alone(&[("message.max.bytes", "160")]);
     let commit = |cluster: &mut Cluster, offset| {
-        let partitions = vec![OffsetCommitRequestPartition::default().with_committed_offset(offset)];
-        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(partitions);
-        let request = OffsetCommitRequest::default().with_group_id(text("g").into()).with_topics(vec![topic]);
+        let request = requests::commit_offsets("g", TOPIC, [(0, offset)]);
         cluster.until("the offset is committed", |it| {
-            it.ask(1, FindCoordinatorRequest::default().with_key(text("g")), 3);
+            it.ask(1, requests::find_group_coordinator("g"), 3);
             it.ask(1, request.clone(), 8).topics[0].partitions[0].error_code == 0
         });
     };
@@ -174,6 +168,6 @@ fn offsets_are_parked_however_low_the_limit_for_batches_is() {
     commit(&mut cluster, 1);
     delete(&mut cluster);
     undelete(&mut cluster, id);
-    let fetched = cluster.ask(1, OffsetFetchRequest::default().with_group_id(text("g").into()).with_topics(None), 7);
+    let fetched = cluster.ask(1, requests::fetch_all_offsets("g"), 7);
     assert_eq!(Vec::from_iter(fetched.topics.iter().map(|it| it.partitions[0].committed_offset)), [7]);
 }

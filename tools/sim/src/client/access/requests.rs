@@ -7,22 +7,15 @@ use auth::acl::{Operation, Pattern, Permission, ResourceType, WILDCARD};
 use auth::credential::ScramHash;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use kafka_protocol::messages::alter_user_scram_credentials_request::{
-    ScramCredentialDeletion, ScramCredentialUpsertion,
-};
+use kafka_client::requests::{self, text, topic_name};
+use kafka_protocol::messages::AlterUserScramCredentialsRequest;
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, CreateAclsRequest, DeleteAclsRequest, SaslAuthenticateRequest,
-    SaslHandshakeRequest,
-};
 
-use crate::client::requests::{fetch, text, topic_name};
+use crate::client::rpc::fetch;
 use crate::wire::Wire;
 
 const HASH: ScramHash = ScramHash::Sha256;
-const ANY: i8 = 1;
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 const SASL_AUTHENTICATION_FAILED: i16 = 58;
 
@@ -31,18 +24,11 @@ fn salted_password(user: &str) -> Vec<u8> {
 }
 
 pub(crate) async fn create_user(wire: &mut Wire, user: &str) -> Result<()> {
-    let upsertion = ScramCredentialUpsertion::default()
-        .with_name(text(user))
-        .with_mechanism(HASH as i8)
-        .with_iterations(4096)
-        .with_salt("salt".into())
-        .with_salted_password(salted_password(user).into());
-    alter_user(wire, AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])).await
+    alter_user(wire, requests::upsert_scram_credential(user, HASH as i8, 4096, b"salt", &salted_password(user))).await
 }
 
 pub(super) async fn delete_user(wire: &mut Wire, user: &str) -> Result<()> {
-    let deletion = ScramCredentialDeletion::default().with_name(text(user)).with_mechanism(HASH as i8);
-    alter_user(wire, AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion])).await
+    alter_user(wire, requests::delete_scram_credential(user, HASH as i8)).await
 }
 
 async fn alter_user(wire: &mut Wire, request: AlterUserScramCredentialsRequest) -> Result<()> {
@@ -68,22 +54,14 @@ pub(super) async fn create_acl(wire: &mut Wire, user: &str, topic: &str, form: u
         .with_host(text(WILDCARD))
         .with_operation(Operation::Read as i8)
         .with_permission_type(Permission::Allow as i8);
-    let request = CreateAclsRequest::default().with_creations(vec![creation]);
+    let request = requests::create_acls([creation]);
     let result = wire.ask(&request, 3).await?.results.pop().context("no ACL")?;
     ensure!(result.error_code == 0, "CreateAcls: error {} {:?}", result.error_code, result.error_message);
     Ok(())
 }
 
 pub(super) async fn delete_acls(wire: &mut Wire, user: &str) -> Result<()> {
-    let filter = DeleteAclsFilter::default()
-        .with_resource_type_filter(ANY)
-        .with_pattern_type_filter(ANY)
-        .with_resource_name_filter(None)
-        .with_principal_filter(Some(text(&format!("User:{user}"))))
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let request = DeleteAclsRequest::default().with_filters(vec![filter]);
+    let request = requests::delete_acls_of_user(user);
     let result = wire.ask(&request, 3).await?.filter_results.pop().context("no filter")?;
     ensure!(result.error_code == 0, "DeleteAcls: error {} {:?}", result.error_code, result.error_message);
     Ok(())
@@ -91,7 +69,7 @@ pub(super) async fn delete_acls(wire: &mut Wire, user: &str) -> Result<()> {
 
 /// Returns whether the broker admits the user.
 pub(crate) async fn log_in(wire: &mut Wire, user: &str) -> Result<bool> {
-    let code = wire.ask(&SaslHandshakeRequest::default().with_mechanism(text("SCRAM-SHA-256")), 1).await?.error_code;
+    let code = wire.ask(&requests::sasl_handshake("SCRAM-SHA-256"), 1).await?.error_code;
     ensure!(code == 0, "SaslHandshake: error {code}");
     let first = format!("n={user},r=simulated");
     let Some(challenge) = authenticate(wire, format!("n,,{first}")).await? else { return Ok(false) };
@@ -104,7 +82,7 @@ pub(crate) async fn log_in(wire: &mut Wire, user: &str) -> Result<bool> {
 
 /// The broker's next message; `None` if it refuses the user.
 async fn authenticate(wire: &mut Wire, message: String) -> Result<Option<String>> {
-    let answer = wire.ask(&SaslAuthenticateRequest::default().with_auth_bytes(message.into()), 2).await?;
+    let answer = wire.ask(&requests::sasl_authenticate(message), 2).await?;
     if answer.error_code == SASL_AUTHENTICATION_FAILED {
         return Ok(None);
     }

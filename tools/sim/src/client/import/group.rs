@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow, ensure};
+use kafka_client::requests;
 use kafka_protocol::ResponseError;
 use takeover::group::{Group, Verdict, is_reached, judge};
 
@@ -12,7 +13,7 @@ use super::link::Link;
 use crate::check::Checker;
 use crate::check::import::Stage;
 use crate::client::Client;
-use crate::client::requests::{self, OFFSET_COMMIT_VERSION};
+use crate::client::rpc::{self, OFFSET_COMMIT_VERSION};
 use crate::wire::Wire;
 
 const GROUP: &str = "moved";
@@ -42,7 +43,7 @@ async fn move_and_resume(client: &Client, source: &Group<i32>, commits_early: bo
     }
     let mut wire = client.connect_to_coordinator(GROUP).await?;
     if judge(source, &group_here(client, &mut wire).await?) == Verdict::Commit {
-        let request = requests::commit(GROUP, client.topic.mix.name, &Vec::from_iter(source.offsets.clone()));
+        let request = requests::commit_offsets(GROUP, client.topic.mix.name, source.offsets.clone());
         let topics = wire.ask(&request, OFFSET_COMMIT_VERSION).await?.topics;
         let refused = topics.iter().flat_map(|topic| &topic.partitions).find(|it| it.error_code != 0);
         ensure!(refused.is_none(), "OffsetCommit: {refused:?}");
@@ -67,6 +68,6 @@ async fn move_and_resume(client: &Client, source: &Group<i32>, commits_early: bo
 
 async fn group_here(client: &Client, wire: &mut Wire) -> Result<Group<i32>> {
     let partitions = Vec::from_iter(0..client.topic.mix.partitions);
-    let committed = requests::committed(wire, GROUP, client.topic.mix.name, &partitions).await?;
+    let committed = rpc::committed(wire, GROUP, client.topic.mix.name, &partitions).await?;
     Ok(Group { members: 0, offsets: BTreeMap::from_iter(committed.into_iter().filter(|(_, offset)| *offset >= 0)) })
 }

@@ -4,23 +4,19 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use extensions::IMPORT_TAG;
 use extensions::import::Span;
+use kafka_client::requests::{self, EARLIEST, LATEST};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use kafka_protocol::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 use model::TopicId;
 use takeover::partition::Import;
 
 use crate::check::Checker;
 use crate::client::Client;
-use crate::client::requests::{self, READ_COMMITTED, TIMEOUT_MS};
+use crate::client::rpc::{self, READ_COMMITTED, TIMEOUT_MS};
 use crate::wire::Wire;
 
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 /// No log of a run ends here.
 const NOWHERE: i64 = 1 << 50;
 
@@ -36,7 +32,7 @@ impl Link<'_> {
     pub(super) async fn open(client: &Client, partition: i32) -> Result<Link<'_>> {
         client.on_lost(partition);
         let mut wire = client.connect(partition).await?;
-        let metadata = requests::metadata(&mut wire, client.topic.mix.name).await?.context("no topic")?;
+        let metadata = rpc::metadata(&mut wire, client.topic.mix.name).await?.context("no topic")?;
         Ok(Link { client, partition, topic_id: TopicId(metadata.topics[0].topic_id), wire })
     }
 
@@ -72,10 +68,9 @@ impl Link<'_> {
     /// Returns the new log start.
     pub(super) async fn trim(&mut self, offset: i64) -> Result<i64> {
         self.client.topic.history(self.partition).borrow_mut().deleted.on_asked(offset);
-        let wanted = DeleteRecordsPartition::default().with_partition_index(self.partition).with_offset(offset);
-        let topic = DeleteRecordsTopic::default().with_name(self.client.topic_name()).with_partitions(vec![wanted]);
-        let topic = topic.with_unknown_tagged_field(IMPORT_TAG, Bytes::copy_from_slice(self.topic_id.0.as_bytes()));
-        let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+        let mut request = requests::delete_records(self.client.topic.mix.name, [(self.partition, offset)])
+            .with_timeout_ms(TIMEOUT_MS);
+        request.topics[0].unknown_tagged_fields.insert(IMPORT_TAG, Bytes::copy_from_slice(self.topic_id.0.as_bytes()));
         let topics = self.wire.ask(&request, 2).await?.topics;
         let part = topics.into_iter().flat_map(|topic| topic.partitions).next().context("no partition")?;
         ensure!(part.error_code == 0, "trim to {offset}: error {}", part.error_code);
@@ -90,16 +85,16 @@ impl Link<'_> {
             .with_current_leader_epoch(self.client.leader_epoch(self.partition))
             .with_fetch_offset(offset)
             .with_partition_max_bytes(1);
-        requests::fetch(&mut self.wire, FetchTopic::default().with_topic(self.client.topic_name()), wanted, 11, 0).await
+        rpc::fetch(&mut self.wire, FetchTopic::default().with_topic(self.client.topic_name()), wanted, 11, 0).await
     }
 
     async fn send(&mut self, Import { offsets, batches }: Import) -> Result<PartitionProduceResponse> {
         let Link { client, partition, topic_id, .. } = *self;
-        let mut request = requests::produce("", partition, batches, -1);
+        let mut request = rpc::produce("", partition, batches, -1);
         request.unknown_tagged_fields.insert(IMPORT_TAG, Bytes::new());
         request.topic_data[0].topic_id = topic_id.0;
         request.topic_data[0].partition_data[0].unknown_tagged_fields = Span(offsets).to_fields();
-        let answer = requests::produced(self.wire.ask(&request, 13).await?)?;
+        let answer = rpc::produced(self.wire.ask(&request, 13).await?)?;
         if [0, ResponseError::OffsetOutOfRange.code()].contains(&answer.error_code) {
             let outcome = client.take_over().check_considered(partition, answer.base_offset);
             client.check(Checker::OneWriter, partition, outcome);
@@ -108,12 +103,9 @@ impl Link<'_> {
     }
 
     async fn list(&mut self, timestamp: i64, isolation_level: i8) -> Result<i64> {
-        let wanted = ListOffsetsPartition::default()
-            .with_partition_index(self.partition)
-            .with_current_leader_epoch(self.client.leader_epoch(self.partition))
-            .with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default().with_name(self.client.topic_name()).with_partitions(vec![wanted]);
-        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let leader_epoch = self.client.leader_epoch(self.partition);
+        let request =
+            requests::list_offsets_in_leader_epoch(self.client.topic.mix.name, self.partition, leader_epoch, timestamp);
         let topics = self.wire.ask(&request.with_isolation_level(isolation_level), 5).await?.topics;
         let part = topics.into_iter().flat_map(|topic| topic.partitions).next().context("no partition")?;
         ensure!(part.error_code == 0, "ListOffsets: error {}", part.error_code);

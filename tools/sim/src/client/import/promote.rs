@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use kafka_client::requests;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use takeover::partition::Stop;
@@ -15,7 +16,7 @@ use super::link::Link;
 use crate::check::Checker;
 use crate::check::import::Stage;
 use crate::client::Client;
-use crate::client::reconfigure::{self, TOPIC_RESOURCE};
+use crate::client::reconfigure::TOPIC_RESOURCE;
 use crate::mix::SOURCE_NAME;
 use crate::world::MS;
 
@@ -126,7 +127,7 @@ async fn offsets_of_copy(client: &Client, partition: i32, faults: ImportFaults) 
 async fn promote(client: &Client) -> Result<()> {
     let changes = promotion(SOURCE_NAME, 0);
     let configs = Vec::from_iter(changes.iter().map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or(""))));
-    let mut request = reconfigure::request((TOPIC_RESOURCE, client.topic.mix.name), &configs);
+    let mut request = requests::set_configs((TOPIC_RESOURCE, client.topic.mix.name), &configs);
     let deleted = request.resources[0].configs.iter_mut().zip(&changes).filter(|(_, (_, value))| value.is_none());
     deleted.for_each(|(config, _)| config.config_operation = DELETE);
     let answer = client.connect_to_any().await?.ask(&request, 1).await?;

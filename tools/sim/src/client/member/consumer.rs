@@ -5,13 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
+use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::protocol::StrBytes;
 
-use super::{GROUP, Member, SESSION_MS, group};
-use crate::client::requests::text;
+use super::{GROUP, Member, SESSION_MS};
 use crate::wire::Wire;
 
 const JOIN_EPOCH: i32 = 0;
@@ -143,10 +143,6 @@ impl Member {
 
 impl Life {
     fn heartbeat(&self, epoch: i32) -> ConsumerGroupHeartbeatRequest {
-        ConsumerGroupHeartbeatRequest::default()
-            .with_group_id(group())
-            .with_member_id(self.id.clone())
-            .with_instance_id(self.instance_id.clone())
-            .with_member_epoch(epoch)
+        requests::consumer_group_heartbeat(GROUP, &self.id, epoch).with_instance_id(self.instance_id.clone())
     }
 }

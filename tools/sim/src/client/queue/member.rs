@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, bail, ensure};
+use kafka_client::requests::text;
 use kafka_protocol::ResponseError::{FencedMemberEpoch, GroupIdNotFound, UnknownMemberId};
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::share_group_heartbeat_response::TopicPartitions;
@@ -13,7 +14,6 @@ use model::TopicId;
 use super::protocol::{self, LAST_EPOCH, Session};
 use super::{Team, work};
 use crate::client::Client;
-use crate::client::requests::text;
 use crate::status::Phase;
 
 struct Member<'a> {

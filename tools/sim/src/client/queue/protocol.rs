@@ -3,24 +3,15 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
+use kafka_client::requests;
 use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use kafka_protocol::messages::describe_share_group_offsets_request::{
-    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
-};
+use kafka_protocol::messages::ShareGroupHeartbeatRequest;
 use kafka_protocol::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_protocol::messages::share_fetch_response::PartitionData;
-use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-    ShareGroupHeartbeatRequest,
-};
 use kafka_protocol::protocol::StrBytes;
 use model::TopicId;
 
-use crate::client::requests::{text, topic_name};
 use crate::wire::Wire;
 
 /// The epoch with which a member leaves, or closes its session.
@@ -79,15 +70,10 @@ impl Session {
             FetchPartition::default().with_partition_index(*partition).with_acknowledgement_batches(batches)
         });
         let topic = FetchTopic::default().with_topic_id(self.topic_id.0).with_partitions(named.collect());
-        let request = ShareFetchRequest::default()
-            .with_group_id(Some(self.group.clone().into()))
-            .with_member_id(Some(self.member.clone()))
-            .with_share_session_epoch(session_epoch)
+        let request = requests::share_fetch(&self.group, &self.member, session_epoch, records)
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(self.bytes_min)
             .with_max_bytes(bytes)
-            .with_max_records(records)
-            .with_batch_size(records)
             .with_share_acquire_mode(is_exact.into())
             .with_topics(Vec::from_iter((!topic.partitions.is_empty()).then_some(topic)));
         let answer = self.wire.ask(&request, if is_exact { 2 } else { 1 }).await?;
@@ -108,10 +94,7 @@ impl Session {
                 .with_acknowledgement_batches(batches.collect())
         });
         let topic = AcknowledgeTopic::default().with_topic_id(self.topic_id.0).with_partitions(partitions.collect());
-        let request = ShareAcknowledgeRequest::default()
-            .with_group_id(Some(self.group.clone().into()))
-            .with_member_id(Some(self.member.clone()))
-            .with_share_session_epoch(session_epoch)
+        let request = requests::share_acknowledge(&self.group, &self.member, session_epoch)
             .with_is_renew_ack(acks.values().flat_map(BTreeMap::values).any(|ack| *ack == Ack::Renew))
             .with_topics(vec![topic]);
         let answer = self.wire.ask(&request, 2).await?;
@@ -148,20 +131,12 @@ pub(super) fn succeeded(error_code: i16) -> Result<()> {
 }
 
 pub(crate) fn heartbeat(group: &str, member: &str, member_epoch: i32, topic: &str) -> ShareGroupHeartbeatRequest {
-    ShareGroupHeartbeatRequest::default()
-        .with_group_id(text(group).into())
-        .with_member_id(text(member))
-        .with_member_epoch(member_epoch)
-        .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
+    requests::join_share_group(group, member, &[topic]).with_member_epoch(member_epoch)
 }
 
 /// The group's start offset and lag in a partition.
 pub(crate) async fn progress(wire: &mut Wire, group: &str, topic: &str, partition: i32) -> Result<(i64, i64)> {
-    let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic));
-    let group = DescribeShareGroupOffsetsRequestGroup::default()
-        .with_group_id(text(group).into())
-        .with_topics(Some(vec![topic.with_partitions(vec![partition])]));
-    let answer = wire.ask(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]), 1).await?;
+    let answer = wire.ask(&requests::describe_share_offset(group, topic, partition), 1).await?;
     let group = answer.groups.first().context("no group")?;
     succeeded(group.error_code)?;
     let known = group.topics.iter().filter(|topic| !topic.topic_id.is_nil());
@@ -171,13 +146,7 @@ pub(crate) async fn progress(wire: &mut Wire, group: &str, topic: &str, partitio
 
 /// Gives the first partitions these start offsets. A refusal is a `ResponseError`.
 pub(crate) async fn reset(wire: &mut Wire, group: &str, topic: &str, offsets: &[i64]) -> Result<()> {
-    let partitions = (0..).zip(offsets).map(|(partition, offset)| {
-        AlterShareGroupOffsetsRequestPartition::default().with_partition_index(partition).with_start_offset(*offset)
-    });
-    let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic));
-    let request = AlterShareGroupOffsetsRequest::default()
-        .with_group_id(text(group).into())
-        .with_topics(vec![topic.with_partitions(partitions.collect())]);
+    let request = requests::alter_share_offsets(group, topic, (0..).zip(offsets.iter().copied()));
     let answer = wire.ask(&request, 0).await?;
     succeeded(answer.error_code)?;
     answer.responses.iter().flat_map(|topic| &topic.partitions).try_for_each(|part| succeeded(part.error_code))

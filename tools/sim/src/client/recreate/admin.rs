@@ -5,8 +5,7 @@
 use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
-use kafka_protocol::messages::DeleteTopicsRequest;
-use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_client::requests;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use model::{TopicId, level};
 use records::batch::{BatchBuilder, NewRecord};
@@ -15,7 +14,7 @@ use super::{BY_ID, Ledger, TOPIC, USERS, producer};
 use crate::check::Checker;
 use crate::client::Client;
 use crate::client::leaders::Leaders;
-use crate::client::requests::{self, TIMEOUT_MS};
+use crate::client::rpc::{self, TIMEOUT_MS};
 use crate::mix::{Feature, RECORD_AGE_MS};
 use crate::process::Running;
 use crate::status::Phase;
@@ -49,7 +48,7 @@ pub(super) async fn run(client: Client, ledger: Rc<Ledger>) {
 impl Admin {
     async fn step(&mut self) -> Result<()> {
         let mut wire = self.client.connect_to_any().await?;
-        let Some(metadata) = requests::metadata(&mut wire, TOPIC).await? else { return self.replace(&mut wire).await };
+        let Some(metadata) = rpc::metadata(&mut wire, TOPIC).await? else { return self.replace(&mut wire).await };
         let (id, is_busy) = (TopicId(metadata.topics[0].topic_id), self.client.status.is_busy());
         let served = self.ledger.served.borrow().values().filter(|it| it.is_none_or(|it| it == id)).count();
         let is_impatient = is_busy && self.client.random(20) == 0;
@@ -81,14 +80,14 @@ impl Admin {
             _ => {
                 let mix = &self.client.mix;
                 let tiering = mix.eager_tiering().into_iter().filter(|_| mix.has(Feature::Tiering));
-                requests::create_topic(wire, mix, TOPIC, 1, tiering.chain([("retention.ms", "-1")])).await
+                rpc::create_topic(wire, mix, TOPIC, 1, tiering.chain([("retention.ms", "-1")])).await
             }
         }
     }
 
     async fn undelete(&mut self, wire: &mut Wire, index: usize, name: &str) -> Result<()> {
         let id = self.deleted.remove(index);
-        let code = wire.ask(&requests::undelete(id, name), 7).await?.topics.first().context("no topic")?.error_code;
+        let code = wire.ask(&rpc::undelete(id, name), 7).await?.topics.first().context("no topic")?.error_code;
         ensure!(code == 0, "undeletion: error {code}");
         self.client.log(format_args!("undeletes {id:?} as {name}"));
         Ok(())
@@ -97,14 +96,13 @@ impl Admin {
     /// Acts as a producer that has been idle since before the deletion, and then deletes the renamed topic.
     async fn check_renamed(&self) -> Result<()> {
         let client = &self.client;
-        let metadata =
-            requests::metadata(&mut client.connect_to_any().await?, OTHER_NAME).await?.context("no topic")?;
+        let metadata = rpc::metadata(&mut client.connect_to_any().await?, OTHER_NAME).await?.context("no topic")?;
         let (id, mut leaders) = (TopicId(metadata.topics[0].topic_id), Leaders::new(Vec::new()));
         leaders.on_metadata(&metadata);
         let mut wire = client.connect_to(leaders.address(0).context("no leader")?).await?;
         // The fetch shows that this broker knows of the new name.
         let topic = FetchTopic::default().with_topic_id(id.0);
-        let code = requests::fetch(&mut wire, topic, FetchPartition::default(), BY_ID, 0).await?.error_code;
+        let code = rpc::fetch(&mut wire, topic, FetchPartition::default(), BY_ID, 0).await?.error_code;
         ensure!(code == 0, "Fetch: error {code}");
         let first_id = Running::newest_image(&client.running).and_then(|it| Some(it.topic_known_as(id)?.id));
         let batch = BatchBuilder::new(client.rt.wall_ms() - RECORD_AGE_MS).with(NewRecord::value(TOPIC.as_bytes()));
@@ -117,9 +115,7 @@ impl Admin {
     }
 
     async fn delete(&self, wire: &mut Wire, id: TopicId) -> Result<()> {
-        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id.0);
-        let answer =
-            wire.ask(&DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS), 6).await?;
+        let answer = wire.ask(&requests::delete_topic_by_id(id.0).with_timeout_ms(TIMEOUT_MS), 6).await?;
         let code = answer.responses.first().context("no topic")?.error_code;
         ensure!(code == 0, "DeleteTopics: error {code}");
         self.client.log(format_args!("deletes {id:?}"));

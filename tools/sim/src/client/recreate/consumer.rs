@@ -9,22 +9,19 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use kafka_client::requests::{self, EARLIEST};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use kafka_protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use kafka_protocol::records::RecordBatchDecoder;
 use model::TopicId;
 
 use super::{BY_ID, TOPIC, User};
 use crate::check::Checker;
-use crate::client::requests::{self, topic_name};
+use crate::client::rpc;
 use crate::wire::Wire;
 
 /// A recovery of the metadata raises all leader epochs by more than this.
 const RECOVERY_JUMP: i32 = 50_000;
-const EARLIEST: i64 = -2;
 
 struct Consumer {
     user: User,
@@ -67,10 +64,7 @@ impl Consumer {
     }
 
     async fn check_position(&mut self, wire: &mut Wire, epoch: i32) -> Result<()> {
-        let wanted =
-            OffsetForLeaderPartition::default().with_current_leader_epoch(epoch).with_leader_epoch(self.offset_epoch);
-        let topic = OffsetForLeaderTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![wanted]);
-        let answer = wire.ask(&OffsetForLeaderEpochRequest::default().with_topics(vec![topic]), 3).await?;
+        let answer = wire.ask(&requests::offset_for_leader_epoch(TOPIC, 0, epoch, self.offset_epoch), 3).await?;
         let end = answer.topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?;
         ensure!(end.error_code == 0 && end.end_offset >= 0, "OffsetForLeaderEpoch: error {}", end.error_code);
         self.user.client.log(format_args!("in epoch {epoch}, epoch {} ends at {}", self.offset_epoch, end.end_offset));
@@ -84,7 +78,7 @@ impl Consumer {
     async fn fetch(&mut self, wire: &mut Wire, id: TopicId, epoch: i32) -> Result<()> {
         let wanted = FetchPartition::default().with_current_leader_epoch(epoch).with_partition_max_bytes(4_000);
         let topic = FetchTopic::default().with_topic_id(id.0);
-        let part = requests::fetch(wire, topic, wanted.with_fetch_offset(self.offset), BY_ID, 0).await?;
+        let part = rpc::fetch(wire, topic, wanted.with_fetch_offset(self.offset), BY_ID, 0).await?;
         if part.error_code == ResponseError::OffsetOutOfRange.code() {
             return self.reset(wire, epoch).await;
         }
@@ -111,10 +105,7 @@ impl Consumer {
     }
 
     async fn reset(&mut self, wire: &mut Wire, epoch: i32) -> Result<()> {
-        let wanted = ListOffsetsPartition::default().with_current_leader_epoch(epoch).with_timestamp(EARLIEST);
-        let topic = ListOffsetsTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![wanted]);
-        let answer =
-            wire.ask(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]), 4).await?;
+        let answer = wire.ask(&requests::list_offsets_in_leader_epoch(TOPIC, 0, epoch, EARLIEST), 4).await?;
         let start = answer.topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?;
         ensure!(start.error_code == 0, "ListOffsets: error {}", start.error_code);
         (self.offset, self.offset_epoch) = (start.offset, epoch);

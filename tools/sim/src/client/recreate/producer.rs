@@ -2,15 +2,15 @@
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use kafka_client::requests;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::InitProducerIdRequest;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use model::{ProducerId, TopicId};
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::{BY_ID, Library, TOPIC, User};
 use crate::check::{Checker, no_fatal_error};
-use crate::client::requests::{self, PRODUCE_VERSION};
+use crate::client::rpc::{self, PRODUCE_VERSION};
 use crate::mix::{Feature, RECORD_AGE_MS};
 use crate::wire::Wire;
 
@@ -41,7 +41,7 @@ impl Producer {
         let id = match self.id {
             Some(id) => id,
             None => {
-                let answer = wire.ask(&InitProducerIdRequest::default().with_transactional_id(None), 1).await?;
+                let answer = wire.ask(&requests::init_idempotent_producer(), 1).await?;
                 ensure!(answer.error_code == 0, "InitProducerId: error {}", answer.error_code);
                 *self.id.insert(ProducerId(answer.producer_id.0))
             }
@@ -76,7 +76,7 @@ pub(super) async fn send(
     id: Option<TopicId>,
     batch: BatchBuilder,
 ) -> Result<PartitionProduceResponse> {
-    let mut request = requests::produce(id.map_or(TOPIC, |_| ""), 0, batch.build(), -1);
+    let mut request = rpc::produce(id.map_or(TOPIC, |_| ""), 0, batch.build(), -1);
     request.topic_data[0].topic_id = id.map(|id| id.0).unwrap_or_default();
-    requests::produced(wire.ask(&request, id.map_or(PRODUCE_VERSION, |_| BY_ID)).await?)
+    rpc::produced(wire.ask(&request, id.map_or(PRODUCE_VERSION, |_| BY_ID)).await?)
 }

@@ -1,16 +1,11 @@
 //! The requests of a transactional producer. Their versions select the version of the transaction protocol.
 
 use anyhow::{Context, Result};
+use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest, GroupId,
-    InitProducerIdRequest, OffsetFetchRequest, OffsetFetchResponse, ProduceRequest, ProduceResponse, TransactionalId,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest, OffsetFetchResponse, ProduceRequest,
+    ProduceResponse, TransactionalId, TxnOffsetCommitResponse,
 };
 use model::ProducerId;
 use model::transaction::{Outcome, Producer};
@@ -18,7 +13,7 @@ use records::batch::{BatchBuilder, NewRecord};
 
 use super::link::{GROUP, Link, Peer};
 use crate::check::transactions::{BatchId, Number};
-use crate::client::requests::{self, text};
+use crate::client::rpc;
 use crate::record::Record;
 
 /// The attribute of a batch that belongs to a transaction.
@@ -44,9 +39,7 @@ impl Calls {
     pub(super) async fn init(&mut self, previous: Option<Producer>, timeout_ms: u64) -> Result<Producer> {
         // Another producer may have committed offsets since this connection proved to be up to date.
         self.link.disconnect(Peer::GroupCoordinator);
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(self.id()))
-            .with_transaction_timeout_ms(timeout_ms.try_into()?)
+        let request = requests::init_transactional_producer(self.link.transactional_id, timeout_ms.try_into()?)
             .with_producer_id(previous.map_or(-1, |it| it.id.0).into())
             .with_producer_epoch(previous.map_or(-1, |it| it.epoch));
         let answer = self.link.ask(Peer::Coordinator, request, self.version(4, 5), |it| Some(it.error_code)).await?;
@@ -54,12 +47,13 @@ impl Calls {
     }
 
     fn add_request(&self, producer: Producer, partition: i32) -> AddPartitionsToTxnRequest {
-        let topic = AddPartitionsToTxnTopic::default().with_name(self.link.client.topic_name());
-        AddPartitionsToTxnRequest::default()
-            .with_v3_and_below_transactional_id(self.id())
-            .with_v3_and_below_producer_id(producer.id.0.into())
-            .with_v3_and_below_producer_epoch(producer.epoch)
-            .with_v3_and_below_topics(vec![topic.with_partitions(vec![partition])])
+        requests::add_partitions_to_txn(
+            self.link.transactional_id,
+            producer.id.0,
+            producer.epoch,
+            self.link.client.topic.mix.name,
+            &[partition],
+        )
     }
 
     pub(super) fn add_unknown_partition_late(&self, producer: Producer) {
@@ -79,7 +73,7 @@ impl Calls {
         let all: Vec<_> = batches.iter().map(|batch| self.produce_request(batch)).collect();
         let code_of = |it: &ProduceResponse| Some(it.responses.first()?.partition_responses.first()?.error_code);
         let answers = self.link.ask_all(Peer::Leader(partition), &all, self.version(11, 12), code_of).await?;
-        answers.into_iter().map(|answer| Ok(requests::produced(answer)?.base_offset)).collect()
+        answers.into_iter().map(|answer| Ok(rpc::produced(answer)?.base_offset)).collect()
     }
 
     pub(super) fn produce_late(&mut self, batch: &(BatchId, Vec<Record>)) {
@@ -97,30 +91,27 @@ impl Calls {
             let (key, value) = (key.as_deref(), value.as_deref());
             builder.push(NewRecord { timestamp_delta: timestamp_ms - base_ms, key, value, ..NewRecord::default() });
         }
-        let request = requests::produce(self.link.client.topic.mix.name, partition, builder.build(), -1);
+        let request = rpc::produce(self.link.client.topic.mix.name, partition, builder.build(), -1);
         request.with_transactional_id(Some(self.id()))
     }
 
     pub(super) async fn commit_offset(&mut self, producer: Producer, number: Number, offset: i64) -> Result<()> {
         if !self.is_v2 {
-            let request = AddOffsetsToTxnRequest::default()
-                .with_transactional_id(self.id())
-                .with_producer_id(producer.id.0.into())
-                .with_producer_epoch(producer.epoch)
-                .with_group_id(GroupId(text(GROUP)));
+            let request =
+                requests::add_offsets_to_txn(self.link.transactional_id, producer.id.0, producer.epoch, GROUP);
             self.link.ask(Peer::Coordinator, request, 3, |it| Some(it.error_code)).await?;
         }
-        let partition = TxnOffsetCommitRequestPartition::default()
-            .with_partition_index(INPUT)
-            .with_committed_offset(offset)
-            .with_committed_metadata(Some(text(&number.0.to_string())));
-        let topic = TxnOffsetCommitRequestTopic::default().with_name(self.link.client.topic_name());
-        let request = TxnOffsetCommitRequest::default()
-            .with_transactional_id(self.id())
-            .with_group_id(GroupId(text(GROUP)))
-            .with_producer_id(producer.id.0.into())
-            .with_producer_epoch(producer.epoch)
-            .with_topics(vec![topic.with_partitions(vec![partition])]);
+        let topic = self.link.client.topic.mix.name;
+        let mut request = requests::txn_offset_commit(
+            self.link.transactional_id,
+            producer.id.0,
+            producer.epoch,
+            GROUP,
+            topic,
+            INPUT,
+            offset,
+        );
+        request.topics[0].partitions[0].committed_metadata = Some(text(&number.0.to_string()));
         let code_of = |it: &TxnOffsetCommitResponse| Some(it.topics.first()?.partitions.first()?.error_code);
         self.link.ask(Peer::GroupCoordinator, request, self.version(3, 5), code_of).await.map(drop)
     }
@@ -128,11 +119,7 @@ impl Calls {
     /// Fetches the group's offset with `require_stable`, and reports it to the checkers; -1: there is none.
     pub(super) async fn stable_offset(&mut self) -> Result<i64> {
         let client = self.link.client.clone();
-        let topic = OffsetFetchRequestTopic::default().with_name(client.topic_name());
-        let request = OffsetFetchRequest::default()
-            .with_group_id(GroupId(text(GROUP)))
-            .with_topics(Some(vec![topic.with_partition_indexes(vec![INPUT])]))
-            .with_require_stable(true);
+        let request = requests::fetch_offsets(GROUP, client.topic.mix.name, &[INPUT]).with_require_stable(true);
         let code_of = |it: &OffsetFetchResponse| match it.error_code {
             0 => Some(it.topics.first()?.partitions.first()?.error_code),
             code => Some(code),
@@ -145,11 +132,7 @@ impl Calls {
     }
 
     fn end_request(&self, producer: Producer, outcome: Outcome) -> EndTxnRequest {
-        EndTxnRequest::default()
-            .with_transactional_id(self.id())
-            .with_producer_id(producer.id.0.into())
-            .with_producer_epoch(producer.epoch)
-            .with_committed(outcome == Outcome::Commit)
+        requests::end_txn(self.link.transactional_id, producer.id.0, producer.epoch, outcome == Outcome::Commit)
     }
 
     /// Ends a transaction once more. Returns whether the answer says that the transaction was aborted.

@@ -9,13 +9,14 @@ use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use kafka_client::requests;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::AddPartitionsToTxnRequest;
 use kafka_protocol::protocol::Request;
 
 use crate::check::{Checker, no_fatal_error};
 use crate::client::Client;
-use crate::client::requests::{self, OFFSET_COMMIT_VERSION};
+use crate::client::rpc::OFFSET_COMMIT_VERSION;
 use crate::wire::Wire;
 
 /// The copier's group.
@@ -151,7 +152,7 @@ async fn connect(client: &Client, transactional_id: &str, peer: Peer) -> Result<
             // A coordinator that was replaced may return old offsets, as in Kafka. One that accepts a commit, here for
             // a partition that is no input, knows all earlier transactions.
             let mut wire = client.connect_to_coordinator(GROUP).await?;
-            let proof = requests::commit(GROUP, client.topic.mix.name, &[(1, 0)]);
+            let proof = requests::commit_offsets(GROUP, client.topic.mix.name, [(1, 0)]);
             let topics = wire.ask(&proof, OFFSET_COMMIT_VERSION).await?.topics;
             let code = topics.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?.error_code;
             ensure!(code == 0, "OffsetCommit: error {code}");

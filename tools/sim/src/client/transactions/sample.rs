@@ -2,10 +2,8 @@
 //! followers serve consumers, it asks any broker. At the end it reads each replica whole.
 
 use anyhow::{Context, Result, anyhow, ensure};
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_client::requests::{self, LATEST, text};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use model::transaction::Outcome;
 use records::batch::{BatchHeader, batches};
 
@@ -14,7 +12,7 @@ use crate::check::Checker;
 use crate::check::offsets::check_fresh;
 use crate::check::transactions::BatchId;
 use crate::check::transactions::filter::Filter;
-use crate::client::requests::{self, READ_COMMITTED, text};
+use crate::client::rpc::{self, READ_COMMITTED};
 use crate::client::{Client, inspect};
 use crate::mix::Feature;
 use crate::record::Record;
@@ -24,8 +22,6 @@ const FETCH_VERSION: i16 = 11;
 const FETCHES_PER_VISIT: usize = 4;
 /// With a limit of 1, a fetch returns one batch.
 const FETCH_BYTES: [i32; 3] = [1, 600, 10_000];
-/// With this value instead of a timestamp, ListOffsets returns the end of what the consumer may read.
-const LATEST: i64 = -1;
 
 /// A connection to one replica.
 struct Visit<'a> {
@@ -80,7 +76,7 @@ async fn sample(client: &Client, partition: i32, broker: Option<usize>) -> Resul
 async fn read_all_replicas(client: &Client, partition: i32, has_choice: bool) -> Result<()> {
     // Retention goes on meanwhile, and a response with OFFSET_OUT_OF_RANGE does not tell the log start.
     inspect::log_start(client, &mut client.connect(partition).await?, partition).await?;
-    let metadata = requests::metadata(&mut client.connect_to_any().await?, client.topic.mix.name).await?;
+    let metadata = rpc::metadata(&mut client.connect_to_any().await?, client.topic.mix.name).await?;
     let mut partitions = metadata.into_iter().flat_map(|it| it.topics).flat_map(|topic| topic.partitions);
     let in_sync = partitions.find(|it| it.partition_index == partition).context("no partition")?.isr_nodes;
     let in_sync = in_sync.iter().map(|broker| Some(broker.0.unsigned_abs() as usize));
@@ -111,9 +107,7 @@ impl Visit<'_> {
     }
 
     async fn latest(&mut self) -> Result<i64> {
-        let wanted = ListOffsetsPartition::default().with_partition_index(self.partition).with_timestamp(LATEST);
-        let topic = ListOffsetsTopic::default().with_name(self.client.topic_name()).with_partitions(vec![wanted]);
-        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let request = requests::list_offsets(self.client.topic.mix.name, self.partition, LATEST);
         let topics = self.wire.ask(&request.with_isolation_level(READ_COMMITTED), 5).await?.topics;
         let part = topics.into_iter().flat_map(|topic| topic.partitions).next().context("no partition")?;
         ensure!(part.error_code == 0, "ListOffsets: error {}", part.error_code);
@@ -123,10 +117,7 @@ impl Visit<'_> {
     async fn fetch(&mut self, bytes_max: i32) -> Result<PartitionData> {
         let Visit { client, partition, due, .. } = *self;
         let history = client.topic.history(partition);
-        let wanted = FetchPartition::default().with_partition(partition).with_partition_max_bytes(bytes_max);
-        let topic =
-            FetchTopic::default().with_topic(client.topic_name()).with_partitions(vec![wanted.with_fetch_offset(due)]);
-        let request = FetchRequest::default().with_rack_id(text(&self.rack)).with_topics(vec![topic]);
+        let request = requests::fetch(client.topic.mix.name, partition, due, bytes_max).with_rack_id(text(&self.rack));
         let request = request.with_isolation_level(READ_COMMITTED).with_min_bytes(1).with_max_wait_ms(200);
         let acknowledged_end = history.borrow().acknowledged_end();
         let topics = self.wire.ask(&request, FETCH_VERSION).await?.responses;

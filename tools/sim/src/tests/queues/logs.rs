@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
-use kafka_protocol::messages::EndTxnRequest;
+use kafka_client::requests;
 use records::batch::{BatchBuilder, NewRecord};
 use remote_store::sim::{Faults, Spoilt};
 
 use super::{ONE_COORDINATOR, alone, holding, join_at_earliest, nth};
 use crate::client::queue::protocol::Ack::{Accept, Release};
 use crate::client::queue::protocol::acquired;
-use crate::client::requests::text;
 use crate::script::{ALL, Cluster};
 use crate::tests::transactions::init_producer;
 use crate::tests::undeletion::{delete, undelete};
@@ -51,8 +50,7 @@ fn read_committed_waits_for_the_marker_and_no_level_delivers_it() {
         let waiting = cluster.begin_take(&worker, 10, 20_000);
         cluster.pass(SECOND);
         assert_eq!(waiting.is_done(), level == "read_uncommitted");
-        let end = EndTxnRequest::default().with_transactional_id(text("id").into()).with_committed(commits);
-        let end = end.with_producer_id(producer.id.0.into()).with_producer_epoch(producer.epoch);
+        let end = requests::end_txn("id", producer.id.0, producer.epoch, commits);
         assert_eq!(cluster.ask(1, end, 5).error_code, 0);
         cluster.pass(SECOND);
         let part = waiting.take().expect("the marker wakes the fetch");

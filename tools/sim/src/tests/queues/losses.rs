@@ -1,7 +1,7 @@
 //! Share groups whose partition loses records, and gives their offsets to others.
 
+use kafka_client::requests;
 use kafka_protocol::ResponseError::NotLeaderOrFollower;
-use kafka_protocol::messages::ElectLeadersRequest;
 use model::injected::ShareFaults;
 
 use super::{ONE_COORDINATOR, apart, join_at_earliest, nth};
@@ -13,7 +13,7 @@ use crate::world::{Crash, MS, SECOND};
 fn elect_uncleanly(cluster: &mut Cluster, broker: i32) {
     cluster.until("the stale replica leads", |it| {
         it.pass(200 * MS);
-        it.ask(broker, ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(None), 2);
+        it.ask(broker, requests::elect_unclean_leaders(), 2);
         it.leader(0) == Some(broker)
     });
     cluster.until_led(broker, 0);

@@ -1,19 +1,17 @@
 //! What the members and the admin of a share group may do.
 
 use auth::acl::{Operation, Pattern, Permission, ResourceType, WILDCARD};
+use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError::{
     CoordinatorNotAvailable, GroupAuthorizationFailed, NonEmptyGroup, ShareSessionLimitReached,
     TopicAuthorizationFailed,
 };
 use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use kafka_protocol::messages::{CreateAclsRequest, CreatePartitionsRequest};
 use net::stream::sim::SimNetOptions;
 
 use super::{ONE_COORDINATOR, alone, holding, join_at_earliest, nth};
 use crate::client::queue::protocol::Ack::Accept;
 use crate::client::queue::protocol::{LAST_EPOCH, acquired};
-use crate::client::requests::{text, topic_name};
 use crate::script::{Cluster, TOPIC};
 use crate::world::SECOND;
 
@@ -29,8 +27,7 @@ fn a_group_that_begins_at_the_end_gets_all_records_of_an_added_partition() {
         cluster.produce_batch(1, 0, 3);
         cluster.join(0);
         assert_eq!(cluster.drain(1, 0), []);
-        let topic = CreatePartitionsTopic::default().with_name(topic_name(TOPIC)).with_count(2).with_assignments(None);
-        cluster.ask(1, CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000), 3);
+        cluster.ask(1, requests::create_partitions(TOPIC, 2).with_timeout_ms(30_000), 3);
         cluster.until_led(1, 1);
         cluster.produce_batch(1, 1, 3);
         cluster.join(1);
@@ -130,10 +127,7 @@ fn a_new_acl_applies_to_a_session_that_is_open() {
             .with_host(text(WILDCARD))
             .with_operation(Operation::Read as i8)
             .with_permission_type(Permission::Deny as i8);
-        assert_eq!(
-            cluster.ask(1, CreateAclsRequest::default().with_creations(vec![denial]), 3).results[0].error_code,
-            0
-        );
+        assert_eq!(cluster.ask(1, requests::create_acls([denial]), 3).results[0].error_code, 0);
         assert_eq!(cluster.take(&worker, 1), Err(error));
         assert_eq!(cluster.ack(&worker, [0], Accept), Err(error));
     }

@@ -1,10 +1,10 @@
 //! What leaves the disks and the store, and what stays.
 
-use kafka_protocol::messages::DeleteTopicsRequest;
+use kafka_client::requests;
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::{restart, set_store_down, with_uploads};
-use crate::client::requests::{TIMEOUT_MS, topic_name};
+use crate::client::rpc::TIMEOUT_MS;
 use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{Crash, SECOND};
 
@@ -68,7 +68,7 @@ fn the_objects_of_a_deleted_topic_go_although_the_store_was_down_and_the_broker_
     let mut cluster = with_uploads(1, &[1], &[]);
     cluster.shorten_deletion_delay();
     set_store_down(&cluster, true);
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]);
+    let request = requests::delete_topic(TOPIC);
     assert_eq!(cluster.ask(1, request.with_timeout_ms(TIMEOUT_MS), 4).responses[0].error_code, 0);
     cluster.until("the topic is purged", |it| it.image().purged_tiers().count() == 1);
     cluster.pass(3 * SECOND);
@@ -89,7 +89,7 @@ fn a_copy_reports_the_inherited_objects_of_a_deleted_topic_until_they_are_gone()
     cluster.until_led(1, 0);
     cluster.shorten_deletion_delay();
     let originals = cluster.objects();
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TOPIC)]);
+    let request = requests::delete_topic(TOPIC);
     assert_eq!(cluster.ask(1, request.with_timeout_ms(TIMEOUT_MS), 4).responses[0].error_code, 0);
     let reports = |it: &mut Cluster| it.metrics(1).is_some_and(|it| it.shards[0].inherited_leftovers.get().is_some());
     cluster.until("the objects are reported", reports);

@@ -1,29 +1,22 @@
 //! The ends of leader epochs whose records have left the disks.
 
+use kafka_client::requests;
 use kafka_protocol::ResponseError::KafkaStorageError;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use kafka_protocol::messages::{FetchRequest, OffsetForLeaderEpochRequest};
 
 use super::{restart, set_store_down};
-use crate::client::requests::topic_name;
 use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::SECOND;
 
 fn end_of(cluster: &mut Cluster, broker: i32, epoch: i32) -> Result<(i32, i64), i16> {
-    let wanted = OffsetForLeaderPartition::default().with_leader_epoch(epoch);
-    let topic = OffsetForLeaderTopic::default().with_topic(topic_name(TOPIC)).with_partitions(vec![wanted]);
-    let answer = cluster.ask(broker, OffsetForLeaderEpochRequest::default().with_topics(vec![topic]), 3);
+    let answer = cluster.ask(broker, requests::offset_for_leader_epoch(TOPIC, 0, -1, epoch), 3);
     let end = &answer.topics[0].partitions[0];
     if end.error_code == 0 { Ok((end.leader_epoch, end.end_offset)) } else { Err(end.error_code) }
 }
 
 /// Where a consumer is told that its log has diverged; `None` if it gets records instead.
 fn divergence(cluster: &mut Cluster, broker: i32, last_epoch: i32, offset: i64) -> Result<Option<(i32, i64)>, i16> {
-    let wanted = FetchPartition::default().with_fetch_offset(offset).with_last_fetched_epoch(last_epoch);
-    let wanted = vec![wanted.with_partition_max_bytes(1 << 20)];
-    let topic = FetchTopic::default().with_topic(topic_name(TOPIC)).with_partitions(wanted);
-    let request = FetchRequest::default().with_topics(vec![topic]).with_min_bytes(1).with_max_wait_ms(10_000);
+    let mut request = requests::fetch(TOPIC, 0, offset, 1 << 20).with_min_bytes(1).with_max_wait_ms(10_000);
+    request.topics[0].partitions[0].last_fetched_epoch = last_epoch;
     let asked_ns = cluster.now_ns();
     let part = cluster.ask(broker, request, 12).responses.remove(0).partitions.remove(0);
     assert!(cluster.now_ns() - asked_ns < 9 * SECOND, "nothing has woken the fetch");

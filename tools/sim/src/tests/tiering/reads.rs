@@ -1,14 +1,12 @@
 //! What consumers get from both tiers.
 
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{EndTxnRequest, FetchRequest, FindCoordinatorRequest, InitProducerIdRequest};
+use kafka_client::requests::{self, text};
 use model::transaction::Producer;
 use model::{BrokerId, ProducerId};
 use records::batch::{BatchBuilder, NewRecord};
 use remote_store::sim::Faults;
 
 use super::restart;
-use crate::client::requests::text;
 use crate::process::WITH_STORE;
 use crate::script::{ALL, Cluster, TOPIC};
 use crate::world::{Crash, MS, SECOND};
@@ -20,9 +18,8 @@ fn an_aborted_record_stays_hidden_whichever_tier_has_its_marker() {
     let mut cluster = Cluster::tiered(1, 1, &[1], &[]);
     let mut producer = Producer { id: ProducerId(-1), epoch: -1 };
     cluster.until("the producer has an id", |it| {
-        it.ask(1, FindCoordinatorRequest::default().with_key_type(1).with_key(text(ID)), 3);
-        let request = InitProducerIdRequest::default().with_transactional_id(Some(text(ID).into()));
-        let answer = it.ask(1, request.with_transaction_timeout_ms(60_000), 4);
+        it.ask(1, requests::find_transaction_coordinator(ID), 3);
+        let answer = it.ask(1, requests::init_transactional_producer(ID, 60_000), 4);
         producer = Producer { id: ProducerId(answer.producer_id.0), epoch: answer.producer_epoch };
         answer.error_code == 0
     });
@@ -32,8 +29,8 @@ fn an_aborted_record_stays_hidden_whichever_tier_has_its_marker() {
     cluster.pass(SECOND);
     assert_eq!(cluster.tier().end_offset, 0, "an open transaction is not uploaded");
     assert!(cluster.partition_metrics(1, 0).expect("it is open").tier.backlog.get() > 3000);
-    let abort = EndTxnRequest::default().with_transactional_id(text(ID).into()).with_producer_id(producer.id.0.into());
-    assert_eq!(cluster.ask(1, abort.with_producer_epoch(producer.epoch), 5).error_code, 0);
+    let abort = requests::end_txn(ID, producer.id.0, producer.epoch, false);
+    assert_eq!(cluster.ask(1, abort, 5).error_code, 0);
     cluster.until_evicted(4);
     restart(&mut cluster, 1);
     assert_eq!(cluster.consume(1, 0), [1, 2, 3, 4]);
@@ -171,9 +168,7 @@ fn a_follower_that_has_not_learnt_of_the_uploads_calls_no_record_deleted() {
     cluster.pass(10 * SECOND);
     cluster
         .until("the follower has dropped records", |it| it.offsets(follower, 0).is_some_and(|[start, ..]| start > 0));
-    let wanted = FetchPartition::default().with_fetch_offset(7).with_partition_max_bytes(10_000);
-    let topic = FetchTopic::default().with_topic(text(TOPIC).into()).with_partitions(vec![wanted]);
-    let request = FetchRequest::default().with_rack_id(text(&format!("rack-{follower}"))).with_topics(vec![topic]);
+    let request = requests::fetch(TOPIC, 0, 7, 10_000).with_rack_id(text(&format!("rack-{follower}")));
     let part = cluster.ask(follower, request, 11).responses.remove(0).partitions.remove(0);
     assert_eq!((part.error_code, part.log_start_offset), (0, 0));
 }

@@ -10,7 +10,7 @@ use remote_store::sim::Faults;
 use tier::identity;
 
 use super::{restart, with_uploads};
-use crate::client::requests;
+use crate::client::rpc;
 use crate::script::{Cluster, TOPIC};
 use crate::world::{Crash, MS, SECOND};
 
@@ -111,7 +111,7 @@ fn a_restore_from_a_slow_store_is_not_taken_for_an_idle_connection() {
     cluster.pass(5 * SECOND);
     cluster.world.store.set_faults(Faults { slow_by: Duration::from_secs(3), ..Faults::default() });
     let id = kafka_id::to_text(cluster.image().topic_by_name(TOPIC).expect("it exists").id.0);
-    let mut request = requests::create_on("restored", 1, &[1], &[]).with_validate_only(true);
+    let mut request = rpc::create_on("restored", 1, &[1], &[]).with_validate_only(true);
     request.topics[0].unknown_tagged_fields.insert(RESTORE_TAG, id.into());
     let began_ns = cluster.now_ns();
     cluster.run(async move |console| console.connect(1).await?.ask(&request, 7).await).expect("it stays open");
