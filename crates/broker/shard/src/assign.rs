@@ -97,7 +97,7 @@ impl Assigner {
         }
         self.note_arrivals(&image, mine.iter().copied().filter(|id| !is_here(&before, *id)));
         // A truncation may have taken a replica out of the table for a moment.
-        let is_open = |id| self.replicas.table().get(id).is_some() || self.replicas.states.is_truncating(id);
+        let is_open = |id| self.replicas.is_open(id) || self.replicas.states.is_truncating(id);
         let (new, others): (Vec<_>, Vec<_>) = mine.into_iter().partition(|id| is_here(&image, *id) && !is_open(*id));
         new.into_iter().for_each(|id| self.backlog.borrow_mut().open(id));
         self.assign_all(others, ROLE_CHANGES_MAX).await;
@@ -109,7 +109,7 @@ impl Assigner {
 
     /// Opens the replicas that could not be opened for lack of space.
     pub(crate) async fn assign_again(&self) {
-        for some in self.replicas.unopened().chunks(backlog::STEP_MAX) {
+        for some in self.replicas.states.ids_lacking_space().chunks(backlog::STEP_MAX) {
             self.cx.rt.yield_now().await;
             let _one_at_a_time = self.lock_to_open().await;
             self.open_all(some.iter().copied()).await;
@@ -120,7 +120,7 @@ impl Assigner {
     pub(crate) async fn assign_repaired(&self, id: PartitionId) {
         let _one_at_a_time = self.lock_to_open().await;
         if self.replicas.closed_by_damage(id).is_some() {
-            self.replicas.on_log_repaired(id);
+            self.replicas.states.on_repaired(id);
             self.open_all([id]).await;
             self.replicas.on_new_image();
         }
@@ -180,7 +180,7 @@ impl Assigner {
             return self.follow(id, partition);
         }
         self.followers.cancel_truncation(id).await;
-        let (is_open, has_failed) = (self.replicas.table().get(id).is_some(), self.replicas.has_failed(id));
+        let (is_open, has_failed) = (self.replicas.is_open(id), self.replicas.states.has_failed(id));
         if !is_open && (has_failed || !Box::pin(self.open(topic, id, partition.leader_epoch)).await) {
             return;
         }
@@ -233,7 +233,7 @@ impl Assigner {
                 false
             }
         });
-        self.replicas.wake_timer();
+        self.replicas.leader_timer_wanted.notify();
         if goes_on != Some(false) {
             return Ok(());
         }
@@ -265,7 +265,7 @@ impl Assigner {
         let assignment = assignment(id, partition, &self.cx.image());
         let mut table = self.replicas.table_mut();
         let may_lack_records = self.cx.expects_restores(&self.cx.image()) && partition.replicas.len() > 1;
-        if self.replicas.has_failed(id) {
+        if self.replicas.states.has_failed(id) {
             return;
         }
         let Some(replica) = table.get_mut(id) else { return };
@@ -297,13 +297,13 @@ impl Assigner {
         leader.set_tier_start(replica.tier_start());
         let end_at_undeletion = replica.end_at_undeletion(&self.cx.image());
         replica.role = Role::Leader(Leading::new(leader, end_at_undeletion, self.cx.rt.now()));
-        self.replicas.on_open(id);
+        self.replicas.states.on_open(id);
         replica.update_metrics();
         let serves = replica.role.serves();
         drop(table);
         match serves {
             true => self.replicas.append_early(id),
-            false => self.replicas.wake_timer(),
+            false => self.replicas.leader_timer_wanted.notify(),
         }
     }
 
@@ -329,7 +329,7 @@ impl Assigner {
         });
         {
             let table = &mut *self.replicas.table_mut();
-            self.replicas.on_open(id);
+            self.replicas.states.on_open(id);
             if let Some(replica) = table.get_mut(id) {
                 if let Role::Follower(following) = &replica.role {
                     following.wake_readers();
@@ -379,7 +379,7 @@ impl Assigner {
                 }
             });
         }
-        self.replicas.wake_timer();
+        self.replicas.leader_timer_wanted.notify();
         self.followers.on_brokers(image, |broker| delta.brokers.contains(&broker));
     }
 }

@@ -132,11 +132,11 @@ impl<M: Machine> Coordinators<M> {
 
     /// How many of them have a replica on this shard; at least 1.
     fn local_partitions(&self) -> usize {
-        self.partitions().iter().filter(|id| self.replicas.table().get(**id).is_some()).count().max(1)
+        self.partitions().iter().filter(|id| self.replicas.is_open(**id)).count().max(1)
     }
 
     fn leads_in(&self, id: PartitionId) -> Option<LeaderEpoch> {
-        self.replicas.table().leader(id).filter(|leader| leader.serves()).map(Leader::leader_epoch)
+        self.replicas.serving(id).map(|replica| replica.role.leader_epoch())
     }
 
     /// The coordinator of a partition's present leadership. It may still be loading.
@@ -185,9 +185,9 @@ impl<M: Machine> Coordinator<M> {
         self.state.borrow().machine.next_deadline().unwrap_or(u64::MAX)
     }
 
-    /// Looks at the partition's leader; `None`: this coordinator's leadership has ended.
+    /// Looks at the partition's leader. Returns `None` if this coordinator's leadership has ended.
     fn of_leader<T>(&self, all: &Coordinators<M>, look: impl FnOnce(&Leader) -> T) -> Option<T> {
-        all.replicas.table().leader_in(self.partition, self.leader_epoch).map(look)
+        all.replicas.leader_in(self.partition, self.leader_epoch).as_deref().map(look)
     }
 
     fn high_watermark(&self, all: &Coordinators<M>) -> Option<i64> {

@@ -30,7 +30,7 @@ use model::{BrokerId, Monotonic, PartitionId};
 
 use super::context::Context;
 use super::logs::Logs;
-use super::replicas::{ReplicaState, Replicas};
+use super::replicas::Replicas;
 use super::streams::StreamToLeader;
 use super::streams::to_leader::StreamToLeaderKey;
 
@@ -75,7 +75,7 @@ impl Followers {
     /// Requests a session on the stream to the partition's leader. Called when a follower gets a leader, or when its
     /// leader changes or moves.
     pub(crate) fn follow_on_stream(self: &Rc<Self>, image: &Image, leader: Option<BrokerId>, id: PartitionId) {
-        let leader = leader.filter(|_| !self.replicas.states.get(id, ReplicaState::is_paused));
+        let leader = leader.filter(|_| !self.replicas.states.is_paused(id));
         let stream = leader.and_then(|leader| self.stream_to(image, leader, id));
         let table = &mut *self.replicas.table_mut();
         let Some(following) = table.following(id) else { return };
@@ -88,7 +88,7 @@ impl Followers {
             return;
         }
         following.leave(id);
-        if let Some(stream) = stream.filter(|_| !self.replicas.has_failed(id)) {
+        if let Some(stream) = stream.filter(|_| !self.replicas.states.has_failed(id)) {
             stream.add(id);
             following.stream = Some(stream);
         }

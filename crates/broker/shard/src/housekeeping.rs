@@ -46,16 +46,6 @@ impl Housekeeping {
         or(self.keep_up(&assigner, &groups, &transactions, &queues), self.apply_retention()).await;
     }
 
-    fn tend_journals(&self) {
-        let table = self.replicas.table();
-        for dir in self.logs.dirs.working() {
-            dir.tend_journal(|id, awaited| {
-                let replica = table.get(id).filter(|replica| dir.holds(replica));
-                replica.map(|replica| replica.log.unwritten(awaited)).unwrap_or_default()
-            });
-        }
-    }
-
     async fn keep_up(
         &self,
         assigner: &Assigner,
@@ -67,10 +57,10 @@ impl Housekeeping {
         for round in (0..).take_while(|_| !self.cx.is_stopping()) {
             self.cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
             self.logs.write_due_checkpoints().await;
-            if !self.replicas.unopened().is_empty() {
+            if !self.replicas.states.ids_lacking_space().is_empty() {
                 assigner.assign_again().await;
             }
-            self.tend_journals();
+            self.logs.tend_journals();
             self.replicas.limit_aborts();
             self.log_refused();
             self.replicas.update_metrics(round);

@@ -49,8 +49,14 @@ pub(super) struct Leaders {
 
 impl Leaders {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Leaders {
-        let (streams, log_starts_moved, sources) = Default::default();
-        Leaders { cx, replicas, logs, streams, log_starts_moved, sources }
+        Leaders {
+            cx,
+            replicas,
+            logs,
+            streams: RefCell::default(),
+            log_starts_moved: Pulse::default(),
+            sources: RefCell::default(),
+        }
     }
 
     /// Replicates to a follower's shard until its stream ends.
@@ -100,7 +106,7 @@ impl Leaders {
         self.replicas.update(|table, effects| {
             stream.open_partitions().into_iter().for_each(|id| self.leave(table, stream, id, effects))
         });
-        self.replicas.wake_timer();
+        self.replicas.leader_timer_wanted.notify();
     }
 
     /// Ends the streams that a broker has opened with an earlier broker epoch.

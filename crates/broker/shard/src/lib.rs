@@ -72,7 +72,6 @@ use mesh::message::{
 use mesh::meter;
 use model::share::{FindStarts, Starts};
 use model::{BrokerId, Monotonic, PartitionId};
-use replication::Leader;
 use runtime::local::Flag;
 use storage::data_dir::places::Places;
 use storage::disk::Disk;
@@ -89,7 +88,7 @@ use log_dirs::LogDirs;
 use logs::Logs;
 use reads::Reads;
 use repair::Repairs;
-use replicas::Replicas;
+use replicas::{BatchComparer, FailureReporter, Replicas};
 use scrub::Scrubber;
 use tiering::Tiering;
 
@@ -151,7 +150,7 @@ impl Shard {
         let repairs = Rc::new(Repairs::new(cx.clone(), dialer, replicas.clone(), logs.clone(), assigner.clone()));
         let housekeeping = Rc::new(Housekeeping::new(cx.clone(), replicas.clone(), logs.clone()));
 
-        let scrubber = Scrubber::new(cx.clone(), replicas.clone());
+        let scrubber = Scrubber::new(cx.clone(), replicas.clone(), logs.clone());
         for dir in dirs.all() {
             cx.rt.spawn(scrubber.clone().run(dir.clone()));
             cx.rt.spawn(logs.clone().run_flush_cycles(dir.clone()));
@@ -170,12 +169,12 @@ impl Shard {
         cx.rt.spawn(repairs.clone().run());
         cx.rt.spawn(reads.clone().deliver());
         cx.rt.spawn(leaders.clone().propose());
-        cx.rt.spawn(replicas.clone().report_failures());
-        cx.rt.spawn(replicas.clone().compare_originals());
+        cx.rt.spawn(FailureReporter::new(cx.clone(), replicas.clone()).run());
+        cx.rt.spawn(BatchComparer::new(cx.clone(), replicas.clone()).run());
         cx.rt.spawn(logs.clone().watch_disks());
         cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone(), transactions.clone()));
         cx.rt.spawn(transactions.clone().keep_time());
-        cx.rt.spawn(calls.clone().enlist_newcomers(replicas.clone()));
+        cx.rt.spawn(calls.clone().enlist_partitions(replicas.clone()));
         cx.rt.spawn(coordinators.clone().keep_time());
         Tiering::start(cx.clone(), replicas.clone(), logs.clone());
         let waiting_is_over = Flag::default();
@@ -214,7 +213,7 @@ impl Shard {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.confirm(&call.0).await)
             }
             ShardRequest::Unsubscribe(call) => {
-                self.replicas.unsubscribe(call);
+                self.reads.subscriptions.unsubscribe(call);
                 caller.reply::<Unsubscribe>(());
             }
             ShardRequest::AcknowledgeShares(call) => {
@@ -345,18 +344,17 @@ impl Shard {
     /// this broker is stopping, a shorter stall is enough, because the controller elects other leaders at once.
     pub fn redirects_clients(&self, is_stopping: bool) -> bool {
         let stall = if is_stopping { limits::DISK_STALL_WHEN_STOPPING_MAX } else { limits::DISK_STALL_FOR_CLIENTS_MAX };
-        let has_successor = |leader: &Leader| leader.replica_status().isr_size() > 1;
         (self.dirs.any_stalls_for(stall) || self.cx.view.health.get().stalls)
             && self.cx.image().controller().is_some()
-            && self.replicas.table().iter().filter_map(|replica| replica.role.leader()).any(has_successor)
+            && self.replicas.has_replaceable_leader()
     }
 
-    /// Asks the leaders of the partitions, on whichever brokers they are.
+    /// Returns the log start and high watermark of each partition, from its leader on whichever broker.
     pub fn log_offsets(&self, partitions: Vec<PartitionId>, until: Monotonic) -> LocalBoxFuture<'_, LogOffsets> {
         Box::pin(self.calls.log_offsets(partitions, until))
     }
 
-    /// Asks the leaders of the partitions, on whichever brokers they are.
+    /// Asks the partitions' leaders, on whichever brokers they are, where a share group starts in their logs.
     pub fn find_starts(&self, call: FindStarts) -> LocalBoxFuture<'_, Starts> {
         Box::pin(self.calls.find_starts(call))
     }

@@ -50,7 +50,8 @@ pub(super) use planner::{Dirty, Route};
 /// check.
 const DIRECTORY_WAIT: Duration = Duration::from_secs(10);
 const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// Each start reads and writes the epoch journals of all shards, so they share this size. A full one grows.
+/// The initial size of the epoch journals of all shards in a directory together. It is limited because each start reads
+/// and writes all of them. A journal that fills up grows.
 const EPOCH_JOURNALS_BYTES: u64 = 16 << 20;
 
 pub struct LogDir {
@@ -78,7 +79,7 @@ pub struct LogDir {
     /// Beats when a group of logs has written back.
     written_back: Pulse,
     readers: background::Readers,
-    owed: no_space::Owed,
+    awaiting_space: no_space::WritesAwaitingSpace,
     health: disk_trouble::DiskHealth,
     /// The number of logs that are undergoing maintenance triggered by a flush.
     pub(super) maintained: Cell<usize>,
@@ -124,7 +125,7 @@ impl LogDir {
             emptying: Mutex::default(),
             written_back: Pulse::default(),
             readers: background::Readers::new(),
-            owed: Default::default(),
+            awaiting_space: Default::default(),
             health: Default::default(),
             maintained: Cell::new(0),
             all_flushed: Notify::default(),

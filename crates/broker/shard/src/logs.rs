@@ -5,12 +5,14 @@
 
 mod checkpoint;
 mod disks;
+mod files;
 mod flush;
 mod maintenance;
 mod open;
 mod replace;
 mod reuse;
 mod stop;
+mod upkeep;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -20,19 +22,23 @@ use model::{Monotonic, PartitionId};
 use super::context::Context;
 use super::log_dir::{LogDir, NotOpened};
 use super::log_dirs::LogDirs;
-use super::replicas::Replicas;
+use super::replicas::{FullDiskRemedies, Replicas};
+
+pub(super) use files::HeldFiles;
 
 pub(super) struct Logs {
     cx: Rc<Context>,
     pub(super) dirs: Rc<LogDirs>,
     replicas: Rc<Replicas>,
-    /// A stopping shard begins no optional work after this time.
+    pub(super) full_disks: FullDiskRemedies,
+    /// The time after which a stopping shard begins no write-back or other work that only shortens the next start.
     stop_deadline: Cell<Option<Monotonic>>,
 }
 
 impl Logs {
     pub(super) fn new(cx: Rc<Context>, dirs: Rc<LogDirs>, replicas: Rc<Replicas>) -> Logs {
-        Logs { cx, dirs, replicas, stop_deadline: Cell::new(None) }
+        let full_disks = FullDiskRemedies::new(cx.clone(), replicas.clone());
+        Logs { cx, dirs, replicas, full_disks, stop_deadline: Cell::new(None) }
     }
 
     /// The directory of a replica, open or not. Returns an error if the directory has failed or is gone.

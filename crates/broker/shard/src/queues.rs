@@ -1,8 +1,9 @@
 //! Runs the queues of share groups on the partitions that this shard leads.
 //!
-//! A *share* is one group's state in one partition, for one leader epoch. The first fetch creates it, with a task that
-//! loads its progress and keeps its time. It ends with the leadership, when the coordinator refuses it, or when it has
-//! neither sessions, locks nor changes to store. So a shard without share consumers has no task and no timer here.
+//! A *share-partition* (KIP-932; `share` in names) is one group's state in one partition, for one leader epoch. The
+//! first fetch creates it, with a task that loads the group's stored progress and runs its timers. It ends with the
+//! leadership, when the coordinator refuses it, or when it has neither sessions, locks nor changes to store. So a shard
+//! without share consumers has no task and no timer here.
 //!
 //! *Invariants*: a call has its effect on sessions and acknowledged records before it returns its future, so calls keep
 //! their order. An acknowledgement is confirmed only when it is stored.
@@ -11,7 +12,7 @@
 mod acquire;
 mod counts;
 mod cut;
-mod lineage;
+mod epoch_history;
 mod load;
 mod reset;
 mod share;
@@ -37,40 +38,42 @@ use crate::calls::Calls;
 use crate::context::Context;
 use crate::reads::Reads;
 use crate::replicas::Replicas;
-use counts::Counts;
-use share::Share;
+use counts::CountsByGroup;
+use share::SharePartition;
 use start::SlowSearch;
 
-/// How long a client waits for a write. Clients give up after 30 seconds by default.
+/// How long an acknowledgement waits until the coordinator has stored it. Clients give up after 30 seconds by default.
 const STORE_WAIT: Duration = Duration::from_secs(10);
-/// How long one call to a coordinator may take, and the pauses before the next.
+/// How long one call to a coordinator may take.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+/// The pauses between failed calls to a coordinator.
 const BACKOFF: Backoff = Backoff::from_millis(2, 200);
 
-type GroupShares = BTreeMap<PartitionId, Rc<Share>>;
+type GroupShares = BTreeMap<PartitionId, Rc<SharePartition>>;
 
 pub(crate) struct Queues {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
     reads: Reads,
     calls: Rc<Calls>,
-    /// Lets one read at a time decompress, because the window of a codec can take megabytes.
+    /// A lock that lets one read at a time decompress, because the window of a codec can take megabytes.
     decoders: Budget,
     groups: RefCell<BTreeMap<Arc<str>, GroupShares>>,
-    /// The shares with changes to store, by the partition of their coordinator. Each entry has a task.
-    unstored: RefCell<Map<PartitionId, VecDeque<Rc<Share>>>>,
-    /// That of the last write of any share, so that a late write of an ended share is below those of its successor.
+    /// The share-partitions with changes to store, by the partition of their coordinator. A task works off each entry.
+    unstored: RefCell<Map<PartitionId, VecDeque<Rc<SharePartition>>>>,
+    /// The number of the shard's last write of a progress. All share-partitions use one counter, so that a late write
+    /// of an ended one has a lower number than the writes of its successor.
     write_number: Cell<u64>,
     slow_searches: RefCell<Vec<SlowSearch>>,
     memory: Budget,
     given_up_lines: LogLimit,
-    counts: RefCell<Counts>,
+    counts: RefCell<CountsByGroup>,
 }
 
 impl Queues {
     pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, reads: Reads, calls: Rc<Calls>) -> Queues {
-        let (memory, given_up_lines) =
-            (Budget::new(cx.budgets.memory.queues), LogLimit::new(10, Duration::from_secs(60)));
+        let memory = Budget::new(cx.budgets.memory.queues);
+        let given_up_lines = LogLimit::new(10, Duration::from_secs(60));
         cx.metrics.queue_memory_max.set_size(memory.total());
         Queues {
             cx,
@@ -94,7 +97,8 @@ impl Queues {
     ) -> impl Future<Output = Vec<Result<(), ShareError>>> {
         let applied = Vec::from_iter(call.parts.iter().map(|(id, all)| self.apply(&call.session, *id, all)));
         async move {
-            let (until, mut outcomes) = (self.cx.rt.now().after(STORE_WAIT), Vec::with_capacity(applied.len()));
+            let until = self.cx.rt.now().after(STORE_WAIT);
+            let mut outcomes = Vec::with_capacity(applied.len());
             for applied in applied {
                 outcomes.push(match applied {
                     Ok(_) if self.cx.config.injected.shares.answer_before_write => Ok(()),
@@ -133,7 +137,8 @@ impl Queues {
     }
 
     pub(crate) fn wait(self: Rc<Self>, call: AwaitShares) -> impl Future<Output = ()> {
-        let (called, mut shares) = (Rc::new(Notify::default()), Vec::new());
+        let called = Rc::new(Notify::default());
+        let mut shares = Vec::new();
         let in_line = call.partitions.iter().try_for_each(|id| {
             let share = self.join(&call.session, *id, None)?;
             self.update(&share, |state| state.line.wait(call.session.holder, called.clone()))
@@ -154,13 +159,14 @@ impl Queues {
         self.memory.try_acquire(self.memory.left())
     }
 
-    /// Returns the number of the change that must be stored; 0 for renewals, which store nothing.
+    /// Applies a session's acknowledgements to a partition's queue. Returns the share-partition and the number of the
+    /// change that must be stored before they are confirmed, which is 0 if they only renew locks.
     fn apply(
         self: &Rc<Self>,
         session: &ShareSession,
         id: PartitionId,
         all: &[Acknowledgement],
-    ) -> Result<(Rc<Share>, u64), ShareError> {
+    ) -> Result<(Rc<SharePartition>, u64), ShareError> {
         let share = self.find(&session.group_id, id)?.ok_or(ShareError::NotHeld)?;
         let renews = |it: &Acknowledgement| it.verdict == Verdict::Renew;
         let change = self.update(&share, |state| {
@@ -174,7 +180,7 @@ impl Queues {
         Ok((share, change))
     }
 
-    async fn await_stored(&self, share: &Share, change: u64, until: Monotonic) -> Result<(), ShareError> {
+    async fn await_stored(&self, share: &SharePartition, change: u64, until: Monotonic) -> Result<(), ShareError> {
         let late = async {
             self.cx.rt.sleep_until(until).await;
             Err(ShareError::TimedOut)

@@ -15,7 +15,7 @@ mod tiered;
 use std::rc::Rc;
 
 use super::context::Context;
-use super::replicas::Replicas;
+use super::replicas::{Replicas, Subscriptions};
 
 pub(crate) use range::Limit;
 
@@ -23,10 +23,12 @@ pub(crate) use range::Limit;
 pub struct Reads {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
+    pub(crate) subscriptions: Rc<Subscriptions>,
 }
 
 impl Reads {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Reads {
-        Reads { cx, replicas }
+        let subscriptions = Rc::new(Subscriptions::new(cx.clone(), replicas.clone()));
+        Reads { cx, replicas, subscriptions }
     }
 }

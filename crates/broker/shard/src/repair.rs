@@ -99,14 +99,16 @@ impl Repairs {
     async fn attend_to(&self, id: PartitionId, case: &mut Case) {
         let circumstances = self.circumstances(id);
         if circumstances != case.circumstances {
-            (case.failures, case.due, case.circumstances) = (0, None, circumstances);
+            case.failures = 0;
+            case.due = None;
+            case.circumstances = circumstances;
         }
         if case.due.is_some_and(|due| self.cx.rt.now() < due) {
             return;
         }
         self.publish();
         self.attempt(id, case).await;
-        if self.replicas.closed_by_damage(id).is_none() && self.suspects(id).is_empty() {
+        if self.replicas.closed_by_damage(id).is_none() && self.logs.suspect_segments(id).is_empty() {
             *case = Case::default();
             return self.replicas.damage.forget(id).await;
         }
@@ -133,14 +135,11 @@ impl Repairs {
         };
         let mut others: Vec<_> = others.map(|broker| (*broker, live_as(*broker), standing(*broker))).collect();
         others.sort_by_key(|(_, epoch, standing)| (epoch.is_none(), *standing));
-        Circumstances { others, accepted: loss::accepted(&topic.configs, id.partition), suspects: self.suspects(id) }
-    }
-
-    /// The suspect segments of an open log. One that has failed for another reason cannot be changed.
-    fn suspects(&self, id: PartitionId) -> Vec<i64> {
-        let table = self.replicas.table();
-        let log = table.get(id).map(|replica| &replica.log).filter(|log| log.is_offline().is_none());
-        log.map(|log| log.suspects()).unwrap_or_default()
+        Circumstances {
+            others,
+            accepted: loss::accepted(&topic.configs, id.partition),
+            suspects: self.logs.suspect_segments(id),
+        }
     }
 
     /// Is the shard not stopping, and the log still here and not offline for good?

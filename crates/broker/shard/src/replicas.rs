@@ -1,10 +1,20 @@
 //! The replicas of a shard, and the requests that wait for them.
 //!
+//! [`Replicas`] owns the table of open replicas and the parts in its fields, each of which has private state. Its own
+//! methods are those that span several of these. Four more types in this module are built on it, and belong to their
+//! users: [`Subscriptions`], [`FullDiskRemedies`], and the tasks [`FailureReporter`] and [`BatchComparer`].
+//!
+//! *Who may borrow the table* with [`Replicas::table`], [`Replicas::table_mut`] and [`Replicas::update`]: the parts
+//! that drive replicas, which are `assign`, `lead`, `follow`, `logs` and `tiering`, because they change roles and logs,
+//! often many in one step; and `reads`, which serves fetches from leaders and followers alike. The coordinators and
+//! `queues` ask `Replicas` about one partition. `repair`, `scrub` and `housekeeping` ask `logs`. (Rust cannot limit a
+//! method to some sibling modules, so the compiler does not check this rule.)
+//!
 //! *Invariants*: the table is borrowed briefly, and never across an await. Offsets are assigned only in `produce`. Only
 //! the crate `replication` decides when a record is acknowledged: every input to a leader goes through
 //! [`Replicas::update`], which executes the effects.
-//! *Not here*: waiting for a disk or a socket. What needs that is queued for the parts above: dirty logs in their
-//! `LogDir`, frames in `streams`, and the outboxes below.
+//! *Not here*: waiting for a disk or a socket. Work that needs such a wait is queued for the parts above: dirty logs in
+//! their `LogDir`, frames in `streams`, and requests in outboxes.
 
 mod damage;
 mod effects;
@@ -27,119 +37,104 @@ mod transactions;
 mod watch;
 
 use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::ops::Range;
 use std::rc::Rc;
 
-use limits::MemoryLeft;
 use mesh::message::FetchError;
 use metadata::controller::{LogEnd, ReplicaLog, TierCommit};
 use model::{IsrProposal, LeaderEpoch, PartitionId};
-use replication::Effects;
-use runtime::LogLimit;
+use replication::{Effects, Leader};
 use runtime::local::{Notify, OneshotSender};
-use slab::Slab;
-use storage::log::ReadCache;
+use storage::log::ReadError;
 
 use super::context::Context;
 use super::outbox::Outbox;
 use super::remote::Remote;
 
 pub(super) use damage::Missing;
-pub(super) use produce::{Awaited, Newcomer};
-pub(super) use readers::Readers;
-pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, Read, Refused, Role};
-pub(super) use state::{Progress, ReplicaState};
+pub(super) use failures::FailureReporter;
+pub(super) use produce::{BatchComparer, EnlistRequest, WaitPurpose};
+pub(super) use readers::FollowerReaders;
+pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, PlannedRead, RefusalBackoff, Role};
+pub(super) use space::FullDiskRemedies;
+pub(super) use state::TruncationStage;
 pub(super) use steps::{LeaderTiering, TierStep};
+pub(super) use subscriptions::Subscriptions;
 pub(super) use table::Table;
 pub(super) use tiers::continues;
-pub(super) use transactions::Guard;
-pub(super) use watch::Waiter;
+pub(super) use transactions::EnlistGuard;
+pub(super) use watch::OffsetWaiter;
 
+/// All replicas on one shard, open or not.
 pub(crate) struct Replicas {
     cx: Rc<Context>,
     table: RefCell<Table>,
-    pub(super) states: state::States,
-    failures: RefCell<failures::Failures>,
-    /// Wakes the task that reports failures: a log has failed, a follower has lost records, or the metadata has
-    /// changed.
-    failing: Notify,
-    pub(super) damage: damage::Damage,
-    produces: RefCell<produce::Produces>,
-    /// By the tickets that leaders know them by.
-    watches: RefCell<Slab<Waiter>>,
-    pub(super) subscriptions: subscriptions::Subscriptions,
-    /// The memory for the tails of all logs.
-    tails: RefCell<tails::Tails>,
-    /// Data that was read from disk, for all logs.
-    pub(super) read_cache: ReadCache,
+    pub(super) states: Rc<state::ReplicaStates>,
+    failures: failures::FailuresToReport,
+    pub(super) damage: damage::DamagedLogs,
+    pub(super) produces: produce::Produces,
+    watches: watch::Watches,
     pub(super) log_memory: log_memory::LogMemory,
     pub(super) remote: Remote,
     /// Changes of tiers for the controller, each with the task that waits for its answer.
     tier_commits: Outbox<(TierCommit, OneshotSender<bool>)>,
-    /// Reused for every update, so that a produce need not allocate a list of effects.
+    /// The list of effects that every update reuses, so that a produce need not allocate one.
     effects: Cell<Effects>,
-    /// When a follower's full disk was last logged.
-    full_follower_lines: LogLimit,
-    is_list_outdated: Cell<bool>,
-    timer: Notify,
+    /// Whether the list of partitions in the shard's metrics must be rebuilt.
+    is_metrics_list_outdated: Cell<bool>,
+    /// Wakes the leaders' timer. Notify it when a produce has begun to wait, or when a follower may lag.
+    pub(super) leader_timer_wanted: Notify,
     /// ISR changes for the controller.
     pub(super) proposals: Outbox<IsrProposal>,
-    /// Partitions for the coordinators of transactions to confirm.
-    pub(super) newcomers: Outbox<Newcomer>,
-    /// Batches to compare with stored ones.
-    comparisons: Outbox<produce::Comparison>,
     /// Notified when this shard may have begun or stopped leading partitions.
     pub(super) leaderships_changed: Notify,
 }
 
 impl Replicas {
     pub(super) fn new(cx: Rc<Context>) -> Replicas {
-        let log_memory = log_memory::LogMemory::new(&cx);
+        let states = Rc::new(state::ReplicaStates::new(cx.clone()));
+        let log_memory = log_memory::LogMemory::new(cx.clone());
         Replicas {
             table: RefCell::default(),
-            states: Default::default(),
-            failures: RefCell::default(),
-            failing: Notify::default(),
+            produces: produce::Produces::new(cx.clone(), states.clone()),
+            states,
+            failures: Default::default(),
             damage: Default::default(),
-            produces: RefCell::default(),
-            watches: RefCell::default(),
-            subscriptions: Default::default(),
-            tails: RefCell::new(tails::Tails::new(log_memory.tail_bytes)),
-            read_cache: ReadCache::new(cx.memory.read_cache),
-            remote: Remote::new(cx.clone(), log_memory.tier_bytes),
+            watches: Default::default(),
+            remote: Remote::new(cx.clone(), log_memory.tier_bytes_max()),
             tier_commits: Outbox::default(),
             log_memory,
             effects: Cell::default(),
-            full_follower_lines: LogLimit::new(1, space::LOGGED_EVERY),
-            is_list_outdated: Cell::new(false),
-            timer: Notify::default(),
+            is_metrics_list_outdated: Cell::new(false),
+            leader_timer_wanted: Notify::default(),
             proposals: Outbox::default(),
-            newcomers: Outbox::default(),
-            comparisons: Outbox::default(),
             leaderships_changed: Notify::default(),
             cx,
         }
     }
 
+    /// Borrows the table of open replicas. The header of this module says which parts of the shard may do so.
     pub(super) fn table(&self) -> Ref<'_, Table> {
         self.table.borrow()
     }
 
-    /// For changes without effects; see [`Replicas::update`].
+    /// Borrows the table for a change that has no replication effects. Other changes need [`Replicas::update`].
     pub(super) fn table_mut(&self) -> RefMut<'_, Table> {
         self.table.borrow_mut()
     }
 
+    /// Adds a replica whose log has just been opened to the table.
     pub(super) fn insert(&self, mut replica: LocalReplica) {
         replica.tier = self.cx.view.borrow_image().tier(replica.id).cloned();
         self.table_mut().insert(replica);
-        self.limit_indexes(&mut self.table_mut());
+        self.log_memory.limit_indexes(&mut self.table_mut());
         self.on_list_changed();
     }
 
     /// Takes a replica out of the table. The caller ends its role.
     pub(super) fn remove(&self, id: PartitionId) -> Option<LocalReplica> {
         let mut replica = self.table_mut().remove(id)?;
-        self.tails.borrow_mut().forget(&mut replica);
+        self.log_memory.forget_tail(&mut replica);
         self.on_list_changed();
         Some(replica)
     }
@@ -161,7 +156,7 @@ impl Replicas {
         client_epoch: Option<LeaderEpoch>,
         may_follow: bool,
     ) -> Result<RefMut<'_, LocalReplica>, FetchError> {
-        let not_led = || if self.is_down(id) { FetchError::Storage } else { FetchError::NotLeader };
+        let not_led = || if self.states.is_down(id) { FetchError::Storage } else { FetchError::NotLeader };
         let Ok(replica) = RefMut::filter_map(self.table_mut(), |table| table.get_mut(id)) else {
             return Err(self.cx.image().partition(id).map_or(FetchError::UnknownPartition, |_| not_led()));
         };
@@ -173,13 +168,14 @@ impl Replicas {
         }
     }
 
-    /// What a replica holds of a partition that has no leader in `leader_epoch`. Until the replica has reached that
-    /// epoch, an earlier leader may still change its log.
+    /// Describes this broker's log of a partition that has no leader in `leader_epoch`, for an election. The answer is
+    /// `Unknown` until the replica has reached that epoch, because an earlier leader may still change its log.
     pub(super) fn log_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> ReplicaLog {
         match self.table().get(id) {
-            _ if self.has_failed(id) => ReplicaLog::Failed,
+            _ if self.states.has_failed(id) => ReplicaLog::Failed,
             Some(replica) if replica.role.leader_epoch() == leader_epoch => {
-                let (start, end_offset) = (replica.role.offsets().log_start().0, replica.role.offsets().log_end().0);
+                let start = replica.role.offsets().log_start().0;
+                let end_offset = replica.role.offsets().log_end().0;
                 let last_epoch = replica.log.epochs().epoch_at(end_offset - 1).filter(|_| start < end_offset);
                 ReplicaLog::Open(LogEnd { last_epoch, end_offset })
             }
@@ -187,40 +183,41 @@ impl Replicas {
         }
     }
 
-    /// Wakes the leaders' timer: a produce has begun to wait, or a replica may lag.
-    pub(super) fn wake_timer(&self) {
-        self.timer.notify();
+    pub(super) fn is_open(&self, id: PartitionId) -> bool {
+        self.table().get(id).is_some()
     }
 
-    pub(super) async fn until_timer_is_wanted(&self) {
-        self.timer.notified().await;
+    /// Returns the replica for reading if this shard leads the partition and serves clients. Unlike [`Replicas::led`],
+    /// this does not mark the replica as changed.
+    pub(super) fn serving(&self, id: PartitionId) -> Option<Ref<'_, LocalReplica>> {
+        Ref::filter_map(self.table(), |table| table.get(id).filter(|replica| replica.role.serves())).ok()
     }
 
-    /// A log's tail may have grown or shrunk.
-    pub(super) fn count_tail(&self, replica: &mut LocalReplica) {
-        self.tails.borrow_mut().count(replica);
+    /// Returns the partition's leader if this shard leads it in `leader_epoch`, whether or not it serves clients.
+    pub(super) fn leader_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<Ref<'_, Leader>> {
+        Ref::filter_map(self.table(), |table| table.leader_in(id, leader_epoch)).ok()
     }
 
-    /// A flush cycle has ended for all its logs.
-    pub(super) fn limit_tails(&self, table: &mut Table) {
-        self.tails.borrow_mut().keep_within_budget(table);
-        self.limit_indexes(table);
+    /// Whether this shard leads any partition that another in-sync replica could take over.
+    pub(super) fn has_replaceable_leader(&self) -> bool {
+        let has_successor = |leader: &Leader| leader.replica_status().isr_size() > 1;
+        self.table().iter().filter_map(|replica| replica.role.leader()).any(has_successor)
     }
 
-    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns the growth
-    /// of the tails and the read cache, in bytes.
-    pub(super) fn on_memory_left(&self, memory: MemoryLeft) -> usize {
-        let is_short = memory.is_short();
-        let spare = |grown_bytes| memory.spare_bytes(grown_bytes, self.cx.shards);
-        let tails = &mut *self.tails.borrow_mut();
-        let taken = tails.budget.resize(spare(tails.budget.grown_bytes()), is_short);
-        tails.keep_within_budget(&mut self.table_mut());
-        let bytes_max = self.read_cache_bytes() / if is_short { 4 } else { 1 };
-        self.read_cache.resize(bytes_max, spare(self.read_cache.grown_bytes()).saturating_sub_unsigned(taken));
-        tails.budget.grown_bytes() + self.read_cache.grown_bytes()
-    }
-
-    pub(super) fn tail_bytes(&self) -> usize {
-        self.tails.borrow().bytes()
+    /// Plans a read of those `offsets` that a led partition has not deleted, whether they are committed or not. Returns
+    /// the read's first offset with the read, or `None` if no offset is left.
+    pub(super) fn plan_replay(
+        &self,
+        id: PartitionId,
+        offsets: Range<i64>,
+        bytes_max: usize,
+    ) -> Result<Option<(i64, PlannedRead)>, ReadError> {
+        let table = &mut *self.table_mut();
+        let replica = table.get_mut(id).expect("it is led here");
+        let start_offset = offsets.start.max(replica.log.offsets().log_start_offset);
+        if start_offset >= offsets.end {
+            return Ok(None);
+        }
+        Ok(Some((start_offset, replica.plan_read(start_offset..offsets.end, bytes_max, true)?)))
     }
 }

@@ -20,6 +20,7 @@ use storage::log::LogFiles;
 
 use super::context::Context;
 use super::log_dir::{Class, LogDir, Step};
+use super::logs::Logs;
 use super::replicas::Replicas;
 use position::Position;
 
@@ -35,6 +36,7 @@ const STORE_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct Scrubber {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
+    logs: Rc<Logs>,
     /// [`Position::ended_ms`] of each directory, by the path of its position.
     ended_ms: Rc<RefCell<BTreeMap<PathBuf, i64>>>,
 }
@@ -49,13 +51,14 @@ struct Scrub {
 }
 
 impl Scrubber {
-    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Scrubber {
-        Scrubber { cx, replicas, ended_ms: Rc::default() }
+    pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Scrubber {
+        Scrubber { cx, replicas, logs, ended_ms: Rc::default() }
     }
 
     /// Runs for as long as the shard lives.
     pub(super) async fn run(self, dir: Rc<LogDir>) {
-        let (cx, begun) = (self.cx.clone(), self.cx.rt.now());
+        let cx = self.cx.clone();
+        let begun = self.cx.rt.now();
         cx.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
         let stored = dir.disk.read_small(&dir.scrub_position_path()).await.ok();
         let position = stored.and_then(|text| Position::parse(&text)).unwrap_or(Position::first(cx.rt.wall_ms()));
@@ -77,18 +80,12 @@ impl Scrub {
     /// Checks the rest of the directory's logs, in the order of their ids.
     async fn pass(&mut self) {
         let first = self.position.next;
-        let mut ids: Vec<PartitionId> = {
-            let table = self.scrubber.replicas.table();
-            let here = table.iter().filter(|replica| self.dir.holds(replica));
-            let skips_followers = self.cx.config.injected.scrub_only_leaders;
-            here.filter(|replica| !skips_followers || replica.role.leader().is_some()).map(|it| it.id).collect()
-        };
-        ids.sort_unstable();
+        let ids = self.scrubber.logs.ids_to_scrub(&self.dir);
         for id in ids.into_iter().filter(|id| first.is_none_or(|(first, _)| *id >= first)) {
             let mut offset = first.filter(|(first, _)| *first == id).map_or(0, |(_, offset)| offset);
             // New records are left to the next pass, or this one would never get past a busy log.
-            let end_offset = self.scrubber.replicas.table().get(id).map_or(0, |it| it.log.offsets().log_end_offset);
-            while let Some(files) = self.files_at(id, offset).filter(|_| offset < end_offset) {
+            let end_offset = self.scrubber.logs.end_offset(id).unwrap_or(0);
+            while let Some(files) = self.scrubber.logs.files_to_scrub(id, offset).filter(|_| offset < end_offset) {
                 if let Err(error) = self.check_segment(id, &files, offset).await {
                     tracing::warn!("{}: the scrubber skips a segment: {error}", self.cx.name_of(id));
                     self.wait(self.cx.rt.now(), |_| limits::HOUSEKEEPING_INTERVAL).await;
@@ -98,16 +95,10 @@ impl Scrub {
             self.cx.rt.yield_if_needed().await;
         }
         if !self.cx.is_stopping() {
-            (self.position.next, self.position.ended_ms) = (None, self.cx.rt.wall_ms());
+            self.position.next = None;
+            self.position.ended_ms = self.cx.rt.wall_ms();
             self.store().await;
         }
-    }
-
-    fn files_at(&self, id: PartitionId, offset: i64) -> Option<LogFiles> {
-        let table = self.scrubber.replicas.table();
-        let log =
-            &table.get(id).filter(|_| !self.scrubber.replicas.states.is_truncating(id) && !self.cx.is_stopping())?.log;
-        Some(log.files_at(offset)).filter(|files| !files.is_empty() && log.is_offline().is_none())
     }
 
     async fn check_segment(&mut self, id: PartitionId, files: &LogFiles, offset: i64) -> Result<(), DiskError> {
@@ -162,7 +153,8 @@ impl Scrub {
 
     async fn store(&mut self) {
         self.stored_at = self.cx.rt.now();
-        let (path, text) = (self.dir.scrub_position_path(), self.position.to_string());
+        let path = self.dir.scrub_position_path();
+        let text = self.position.to_string();
         if let Err(error) = self.dir.disk.replace_small(&path, text.as_bytes()).await {
             tracing::debug!("after a restart, the scrubber will repeat some of its work: {error}");
         }

@@ -60,7 +60,7 @@ impl Assigner {
             self.followers.cancel_truncation(id).await;
             self.logs.complete_files(id).await;
         }
-        self.replicas.forget_failure(id);
+        self.replicas.states.forget_failure(id);
         self.replicas.damage.forget(id).await;
         let (dir, mut replica) = (self.logs.dir_of(id), self.replicas.remove(id));
         if let Some(replica) = &mut replica {
@@ -70,7 +70,7 @@ impl Assigner {
         let Ok(dir) = dir else { return };
         dir.recovery.forget(id);
         if why == Gone::TopicDeleted {
-            dir.forget_owed(id);
+            dir.forget_postponed_writes(id);
         }
         if let Some(LocalReplica { log, at_work, .. }) = replica {
             at_work.emptied().await;

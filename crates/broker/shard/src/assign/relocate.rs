@@ -27,7 +27,7 @@ impl Assigner {
     pub(crate) async fn pause(&self, id: PartitionId) -> Option<Paused> {
         let _one_at_a_time = self.assigning.lock().await;
         let image = self.cx.image();
-        self.replicas.states.change(id, |state| state.set_paused(true));
+        self.replicas.states.set_paused(id, true);
         self.followers.follow_on_stream(&image, None, id);
         let has_followed = !self.followers.arrived.borrow().contains_key(&id);
         Some(if has_followed { Paused::In(image.partition(id)?.leader_epoch) } else { Paused::BeforeFollowing })
@@ -35,7 +35,7 @@ impl Assigner {
 
     pub(crate) async fn resume(&self, id: PartitionId) {
         let _one_at_a_time = self.lock_to_open().await;
-        self.replicas.states.change(id, |state| state.set_paused(false));
+        self.replicas.states.set_paused(id, false);
         let Some(topic) = self.cx.image().topic(id.topic_id).cloned() else { return };
         let place = self.logs.dirs.place_of(id);
         if self.replicas.table().get(id).is_some_and(|replica| !place.is_ok_and(|dir| dir.holds(replica))) {
@@ -51,8 +51,8 @@ impl Assigner {
         let _one_at_a_time = self.assigning.lock().await;
         // The lock is kept throughout: an election that asked in between would hear of failed logs.
         self.retire_next(usize::MAX).await;
-        let closed = Vec::from_iter(ids.into_iter().filter(|id| self.replicas.table().get(*id).is_none()));
-        closed.iter().for_each(|id| self.replicas.on_log_repaired(*id));
+        let closed = Vec::from_iter(ids.into_iter().filter(|id| !self.replicas.is_open(*id)));
+        closed.iter().for_each(|id| self.replicas.states.on_repaired(*id));
         self.open_all(closed).await;
         self.replicas.on_new_image();
     }

@@ -13,7 +13,7 @@ use model::{Monotonic, PartitionId};
 
 use super::{Calls, leader_of};
 
-/// How long a heartbeat or a reset waits for leaders.
+/// How long a share group's heartbeat or reset waits for the partitions' leaders to tell where the group starts.
 pub(crate) const STARTS_WAIT: Duration = Duration::from_secs(2);
 
 /// From the log start to the high watermark. A partition is left out if its leader has not answered.
@@ -34,6 +34,8 @@ impl Calls {
         join_all(calls).await.into_iter().flatten().collect()
     }
 
+    /// Asks the partitions' leaders where a share group starts. A partition is left out if its leader has not answered
+    /// in time.
     pub(crate) async fn find_starts(&self, FindStarts(parts): FindStarts) -> Starts {
         let until = self.cx.rt.now().after(STARTS_WAIT);
         let by_broker = grouped(parts, |(id, _)| leader_of(&self.cx.view.borrow_image(), id).map(|(broker, _)| broker));
@@ -41,6 +43,7 @@ impl Calls {
         join_all(calls).await.into_iter().flatten().flatten().collect()
     }
 
+    /// Answers [`Calls::find_starts`] on the leaders' broker, by asking the shards that have the partitions.
     pub(super) async fn serve_starts(&self, FindStarts(parts): FindStarts) -> Starts {
         let by_shard = grouped(parts, |(id, _)| self.cx.shard_of(id));
         let calls = by_shard.into_values().map(|owned| self.cx.ask_owner(owned[0].0, FindStarts(owned)));

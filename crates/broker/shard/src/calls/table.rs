@@ -73,7 +73,8 @@ calls! {
 }
 
 impl Question {
-    /// What stands for the answer of a broker that lacks this call.
+    /// The answer to assume if the other broker runs an earlier release that lacks this call. `None` if the call simply
+    /// fails then.
     pub(super) fn answer_of_earlier_build(&self) -> Option<Answer> {
         let Question::FindStarts(FindStarts(parts)) = self else { return None };
         Some(Answer::FindStarts(parts.iter().map(|(id, _)| (*id, Start::Deferred)).collect()))

@@ -13,7 +13,7 @@ use model::{Monotonic, PartitionId};
 use runtime::Backoff;
 
 use super::{ATTEMPT_TIME_MAX, Calls, leader_of};
-use crate::replicas::{Newcomer, Replicas};
+use crate::replicas::{EnlistRequest, Replicas};
 
 /// The pauses before another attempt.
 const BACKOFF: Backoff = Backoff::from_millis(2, 250);
@@ -22,21 +22,21 @@ const MARKER_LATE: Duration = Duration::from_secs(30);
 
 impl Calls {
     /// Asks the coordinators about the partitions whose batches wait, for as long as the shard lives.
-    pub(crate) async fn enlist_newcomers(self: Rc<Self>, replicas: Rc<Replicas>) {
+    pub(crate) async fn enlist_partitions(self: Rc<Self>, replicas: Rc<Replicas>) {
         loop {
-            replicas.newcomers.filled().await;
-            let mut by_producer = BTreeMap::<(InTransaction, Producer), Vec<Newcomer>>::new();
-            for newcomer in replicas.newcomers.take() {
-                by_producer.entry((newcomer.transaction.clone(), newcomer.producer)).or_default().push(newcomer);
+            replicas.produces.enlist_requests.filled().await;
+            let mut by_producer = BTreeMap::<(InTransaction, Producer), Vec<EnlistRequest>>::new();
+            for request in replicas.produces.enlist_requests.take() {
+                by_producer.entry((request.transaction.clone(), request.producer)).or_default().push(request);
             }
-            for ((transaction, producer), newcomers) in by_producer {
-                let (calls, replicas) = (self.clone(), replicas.clone());
+            for ((transaction, producer), requests) in by_producer {
+                let calls = self.clone();
+                let replicas = replicas.clone();
                 self.cx.rt.spawn(async move {
-                    let partitions = newcomers.iter().map(|it| it.partition).collect();
-                    let epoch_min = newcomers.iter().map(|it| it.guard.coordinator_epoch).max().unwrap_or(-1);
-                    let answer =
-                        calls.enlist((&transaction, producer), partitions, epoch_min, newcomers[0].until).await;
-                    newcomers.iter().for_each(|newcomer| replicas.on_enlisted(newcomer, answer));
+                    let partitions = requests.iter().map(|it| it.partition).collect();
+                    let epoch_min = requests.iter().map(|it| it.guard.coordinator_epoch).max().unwrap_or(-1);
+                    let answer = calls.enlist((&transaction, producer), partitions, epoch_min, requests[0].until).await;
+                    requests.iter().for_each(|request| replicas.on_enlisted(request, answer));
                 });
             }
         }
@@ -79,7 +79,8 @@ impl Calls {
         (marker, is_v2, prepare_offset): (Marker, bool, i64),
         is_wanted: impl Fn() -> bool,
     ) -> bool {
-        let (prepare_offset, mut backoff) = (Some(prepare_offset), BACKOFF);
+        let prepare_offset = Some(prepare_offset);
+        let mut backoff = BACKOFF;
         let question = |leader_epoch| WriteMarker { partition, leader_epoch, marker, is_v2, prepare_offset };
         let mut late_at = Some(self.cx.rt.now().after(MARKER_LATE));
         while is_wanted() {

@@ -12,7 +12,7 @@ use records::batch::{BatchBuilder, NewRecord};
 
 use super::machine::{Effects, Event, Machine};
 use super::{Coordinator, Coordinators, State};
-use crate::replicas::Awaited;
+use crate::replicas::WaitPurpose;
 
 /// How often a batch that was not replicated in time is looked at again.
 const LATE_PAUSE: Duration = Duration::from_millis(100);
@@ -64,7 +64,8 @@ impl<M: Machine> Coordinator<M> {
         if after == 0 || self.high_watermark(all).is_some_and(|high_watermark| high_watermark >= after) {
             return caller.reply::<M::Call>(Ok(response));
         }
-        let replicated = all.replicas.until_replicated(self.partition, self.leader_epoch, after, Awaited::Shown);
+        let replicated =
+            all.replicas.until_replicated(self.partition, self.leader_epoch, after, WaitPurpose::ShowEarlierWrites);
         all.cx.rt.spawn(async move {
             caller.reply::<M::Call>(match replicated.await {
                 Ok(()) => Ok(response),
@@ -111,8 +112,8 @@ impl<M: Machine> Coordinator<M> {
     }
 
     fn await_replicas(self: &Rc<Self>, all: &Rc<Coordinators<M>>, id: WriteId, end_offset: i64) {
-        let awaited = if M::HAS_PRODUCERS { Awaited::Produced } else { Awaited::Written };
-        let replicated = all.replicas.until_replicated(self.partition, self.leader_epoch, end_offset, awaited);
+        let purpose = if M::HAS_PRODUCERS { WaitPurpose::AckWriteInSeries } else { WaitPurpose::AckSingleWrite };
+        let replicated = all.replicas.until_replicated(self.partition, self.leader_epoch, end_offset, purpose);
         let (this, all) = (self.clone(), all.clone());
         all.clone().cx.rt.spawn(async move {
             let is_early = M::HAS_PRODUCERS && all.cx.config.injected.answer_commits_early;
@@ -133,7 +134,7 @@ impl<M: Machine> Coordinator<M> {
         while let Some(offset) = awaited() {
             if all
                 .replicas
-                .until_replicated(self.partition, self.leader_epoch, offset + 1, Awaited::Shown)
+                .until_replicated(self.partition, self.leader_epoch, offset + 1, WaitPurpose::ShowEarlierWrites)
                 .await
                 .is_err()
             {

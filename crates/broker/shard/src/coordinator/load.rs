@@ -39,7 +39,8 @@ pub(super) async fn run<M: Machine>(coordinators: Rc<Coordinators<M>>, coordinat
         coordinators.cx.rt.sleep(REQUESTS_WAIT).await;
         coordinator.refuse_early(M::LOADING);
         coordinators.cx.rt.sleep(SLOW_LOAD).await;
-        let (what, name) = (M::NAME, coordinators.cx.name_of(coordinator.partition));
+        let what = M::NAME;
+        let name = coordinators.cx.name_of(coordinator.partition);
         tracing::warn!(
             "the {what} of {name} are still loading, and are unavailable: the log is large or cannot be read, or \
              fewer than min.insync.replicas replicas are in sync"
@@ -56,7 +57,8 @@ pub(super) async fn run<M: Machine>(coordinators: Rc<Coordinators<M>>, coordinat
 /// Tries to load the machine until that succeeds or the leadership ends.
 async fn load_with_retries<M: Machine>(coordinators: &Rc<Coordinators<M>>, coordinator: &Rc<Coordinator<M>>) {
     let begun = coordinators.cx.rt.now();
-    let (what, name) = (M::NAME, coordinators.cx.name_of(coordinator.partition));
+    let what = M::NAME;
+    let name = coordinators.cx.name_of(coordinator.partition);
     let mut backoff = BACKOFF;
     let Replayed { records, foreign } = loop {
         match coordinator.load(coordinators).await {
@@ -92,20 +94,15 @@ struct Replayed {
 impl<M: Machine> Coordinator<M> {
     /// Reads and applies all records of the partition. Returns `None` if the leadership ends first.
     async fn load(self: &Rc<Self>, coordinators: &Rc<Coordinators<M>>) -> Result<Option<Replayed>, String> {
-        let (mut offset, mut replayed) = (0, Replayed::default());
+        let mut offset = 0;
+        let mut replayed = Replayed::default();
         loop {
             let Some(log_end) = self.of_leader(coordinators, |leader| leader.offsets().log_end().0) else {
                 return Ok(None);
             };
-            let planned = {
-                let table = &mut *coordinators.replicas.table_mut();
-                let replica = table.get_mut(self.partition).expect("it is led here");
-                offset = offset.max(replica.log.offsets().log_start_offset);
-                if offset >= log_end {
-                    break;
-                }
-                replica.plan_read(offset..log_end, READ_BYTES, true).map_err(|error| error.to_string())?
-            };
+            let planned = coordinators.replicas.plan_replay(self.partition, offset..log_end, READ_BYTES);
+            let Some((start_offset, planned)) = planned.map_err(|error| error.to_string())? else { break };
+            offset = start_offset;
             let read = planned.execute().await.map_err(|error| {
                 coordinators.replicas.on_read_failed(self.partition, &error);
                 error.to_string()
@@ -118,7 +115,7 @@ impl<M: Machine> Coordinator<M> {
             coordinators.cx.rt.yield_now().await;
         }
         loop {
-            match coordinators.replicas.table().leader_in(self.partition, self.leader_epoch) {
+            match coordinators.replicas.leader_in(self.partition, self.leader_epoch) {
                 None => return Ok(None),
                 Some(leader) if leader.has_committed_earlier_epochs() => break,
                 Some(_) => {}

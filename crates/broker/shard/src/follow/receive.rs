@@ -23,7 +23,7 @@ use storage::producers::SnapshotError;
 
 use crate::follow::send::follower_on;
 use crate::follow::{Followers, Truncation};
-use crate::replicas::{Refused, Table};
+use crate::replicas::{RefusalBackoff, Table};
 use crate::streams::StreamToLeader;
 
 type Spans = SmallVec<[BatchSpan; 8]>;
@@ -146,8 +146,8 @@ impl Followers {
         let Some(following) = follower_on(&mut replica.role, stream) else { return };
         self.cx.metrics.replication_error();
         following.end_session();
-        let Some(pause) = following.refused.begin_pause() else { return };
-        if following.refused.is_first() {
+        let Some(pause) = following.refusal_backoff.begin_pause() else { return };
+        if following.refusal_backoff.is_first() {
             let (name, leader) = (self.cx.name_of(id), stream.key.leader.0);
             tracing::warn!("{name}: broker {leader}, its leader, sent invalid data, which is fetched again: {fault}");
         }
@@ -229,7 +229,8 @@ impl Followers {
                 let begin = EpochChange::Begin { epoch: span.leader_epoch, start_offset: span.base_offset };
                 replica.dir.cycles.add_epochs(replica.dir.recovery.note_epoch(id, begin));
             }
-            let appended = match replica.dir.is_at_limit() && self.replicas.may_pause(id) && !batches.is_empty() {
+            let appended = match replica.dir.is_at_limit() && self.logs.full_disks.may_pause(id) && !batches.is_empty()
+            {
                 true => Err(FollowError::Append(AppendError::NoSpace)),
                 false => replica.log.append_as_follower(&entry.records, self.cx.rt.cached_wall_ms(now)),
             };
@@ -241,7 +242,7 @@ impl Followers {
             let following = follower_on(&mut replica.role, stream).expect("it followed just now");
             match appended {
                 Ok(_) => {
-                    following.refused = Refused::default();
+                    following.refusal_backoff = RefusalBackoff::default();
                     self.cx.metrics.replicated_in(entry.records.len());
                 }
                 Err(FollowError::Append(AppendError::Offline)) => following.leave(id),
@@ -255,7 +256,8 @@ impl Followers {
         if replica.follow_log_start() {
             replica.dir.trimmed.push(id);
         }
-        // A high watermark may arrive after the checkpoint that the flush of its records has caused.
+        // Request another checkpoint: the one that followed the flush of these records may have been written before
+        // this high watermark arrived.
         if replica.role.offsets().high_watermark() != high_watermark_before {
             replica.dir.recovery.on_moved();
         }

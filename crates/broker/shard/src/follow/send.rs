@@ -79,7 +79,7 @@ impl Followers {
                     let reassigned_epoch = self.cx.image().partition(id).map(|partition| partition.reassigned_epoch);
                     following.end_session();
                     // The pause's timer misses a replica whose log is being replaced, or whose stream has changed.
-                    following.refused.end_pause();
+                    following.refusal_backoff.end_pause();
                     let highest = self.highest_session.get();
                     match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default(), highest) {
                         Effect::Ask(request) => {
@@ -95,7 +95,7 @@ impl Followers {
                 let Some(replica) = table.get_mut(id) else { continue };
                 if let Some(following) = follower_on(&mut replica.role, stream) {
                     following.ack_is_due = false;
-                    if replica.dir.owes_epochs() {
+                    if replica.dir.has_postponed_epochs() {
                         // The next replication session begins with an acknowledgement.
                         following.end_session();
                         stream.open_later(id, self.cx.rt.now());

@@ -15,7 +15,8 @@ use storage::log::CutTail;
 use crate::follow::Followers;
 use crate::replicas::{LocalReplica, Role};
 
-/// How long a stopping shard waits for its truncations. Its leaders may be stopping too.
+/// How long a stopping shard waits for its followers to truncate their logs. The wait is short because their leaders
+/// may be stopping too, and never answer.
 const STOP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Followers {
@@ -28,8 +29,9 @@ impl Followers {
         replica.handovers.on_metadata(partition.leader_epoch, partition.leader.and_then(process), in_sync);
     }
 
-    /// Lets a stopping shard drop the records that it could not replicate before it gave up its leaderships. A restart
-    /// loses the proof that they were never committed, so they would be set aside, and alarm the operator.
+    /// Waits, in a stopping shard, until former leaders have truncated the records that they could not replicate. A
+    /// restart would lose the proof that these records were never committed, so they would be set aside, and alarm the
+    /// operator.
     pub(crate) async fn await_truncations(&self, deadline: Monotonic) {
         let deadline = deadline.min(self.cx.rt.now().after(STOP_WAIT_MAX));
         let mut backoff = limits::TRUNCATE_BACKOFF;

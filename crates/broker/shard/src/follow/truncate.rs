@@ -24,7 +24,7 @@ use storage::log::{MaintenanceError, TruncateDone, TruncateError, TruncatePlan};
 
 use crate::follow::Followers;
 use crate::log_dir::{LogDir, NotOpened};
-use crate::replicas::{LocalReplica, Progress, ReplicaState, Role, continues};
+use crate::replicas::{LocalReplica, Role, TruncationStage, continues};
 
 /// A truncation that lacks space for this long is given up, and the follower asks its leader again. Retention may have made
 /// the whole log needless by then.
@@ -58,15 +58,19 @@ impl Followers {
     /// Starts a truncation. When it ends, the follower requests the next replication session.
     pub(crate) fn truncate(self: &Rc<Self>, id: PartitionId, truncation: Truncation) {
         let number = self.truncations.next_number.replace(self.truncations.next_number.get() + 1);
-        let before = self.set_progress(id, Progress::Waits(number));
+        let before = self.replicas.states.set_truncation(id, Some(TruncationStage::Waits(number)));
         assert_eq!(before, None, "{id:?} is being truncated already");
-        assert!(self.replicas.table().get(id).is_some(), "only an open log is truncated");
+        assert!(self.replicas.is_open(id), "only an open log is truncated");
         let followers = self.clone();
         self.cx.rt.spawn(async move {
             let outcome = match truncation {
                 Truncation::To(to) => followers.truncate_to(id, number, to).await,
                 // It was cancelled before this task first ran.
-                Truncation::BeginAt(_) if followers.progress(id) != Some(Progress::Waits(number)) => Ok(None),
+                Truncation::BeginAt(_)
+                    if followers.replicas.states.truncation(id) != Some(TruncationStage::Waits(number)) =>
+                {
+                    Ok(None)
+                }
                 Truncation::BeginAt(at) => followers.begin_at(id, at).await.map(Some),
             };
             match outcome {
@@ -78,16 +82,8 @@ impl Followers {
         });
     }
 
-    fn progress(&self, id: PartitionId) -> Option<Progress> {
-        self.replicas.states.get(id, ReplicaState::truncation)
-    }
-
-    fn set_progress(&self, id: PartitionId, progress: Progress) -> Option<Progress> {
-        self.replicas.states.change(id, |state| state.set_truncation(Some(progress)))
-    }
-
     fn forget_truncation(&self, id: PartitionId) {
-        self.replicas.states.change(id, |state| state.set_truncation(None));
+        self.replicas.states.set_truncation(id, None);
     }
 
     fn end_truncation(&self, id: PartitionId) {
@@ -101,10 +97,12 @@ impl Followers {
     /// Cancels the partition's truncation, or waits for it to finish if it cannot be cancelled any more.
     pub(crate) async fn cancel_truncation(&self, id: PartitionId) {
         loop {
-            match self.progress(id) {
+            match self.replicas.states.truncation(id) {
                 None => return,
-                Some(Progress::Waits(_)) => return self.forget_truncation(id),
-                Some(Progress::HasBegun | Progress::IsAwaited) => _ = self.set_progress(id, Progress::IsAwaited),
+                Some(TruncationStage::Waits(_)) => return self.forget_truncation(id),
+                Some(TruncationStage::HasBegun | TruncationStage::IsAwaited) => {
+                    _ = self.replicas.states.set_truncation(id, Some(TruncationStage::IsAwaited))
+                }
             }
             self.truncations.over.next().await;
         }
@@ -126,7 +124,7 @@ impl Followers {
     /// A truncation waits for space only while no other task waits for it: that task may delete a topic, which frees
     /// the space.
     fn may_wait(&self, id: PartitionId) -> bool {
-        self.progress(id) == Some(Progress::HasBegun)
+        self.replicas.states.truncation(id) == Some(TruncationStage::HasBegun)
     }
 
     /// Executes a truncation, and repeats each step after disk errors such as a full disk.
@@ -180,14 +178,14 @@ impl Followers {
         loop {
             {
                 let table = &mut *self.replicas.table_mut();
-                if self.progress(id) != Some(Progress::Waits(number)) {
+                if self.replicas.states.truncation(id) != Some(TruncationStage::Waits(number)) {
                     return Ok(None);
                 }
                 let replica = table.get_mut(id).ok_or_else(|| NotOpened::Failed("it is gone".into()))?;
                 let tail = self.tail_of(replica, to);
                 match replica.log.truncate_plan(to.0, tail, self.cx.rt.wall_ms()) {
                     Ok(plan) => {
-                        self.set_progress(id, Progress::HasBegun);
+                        self.replicas.states.set_truncation(id, Some(TruncationStage::HasBegun));
                         replica.dir.recovery.note(id, lowered(replica.checkpoint(), to.0));
                         return Ok(Some((plan, replica.at_work.enter())));
                     }
@@ -227,13 +225,13 @@ impl Followers {
             following.follower.on_truncated(LogEndOffset(end));
         }
         replica.update_metrics();
-        self.replicas.count_tail(replica);
+        self.replicas.log_memory.count_tail(replica);
         replica.dir.recovery.on_moved();
         Ok(())
     }
 
     async fn begin_at(&self, id: PartitionId, at: LogStartOffset) -> Result<(), NotOpened> {
-        self.set_progress(id, Progress::HasBegun);
+        self.replicas.states.set_truncation(id, Some(TruncationStage::HasBegun));
         let Some(disposal) = self.replicas.table().get(id).map(|replica| self.disposal_of(replica, at)) else {
             return Ok(());
         };

@@ -13,7 +13,7 @@
 mod turn;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::age_clock::AgeClock;
 use crate::context::Context;
 use crate::log_dir::{Class, LogDir, Step};
 use crate::logs::Logs;
-use crate::replicas::{LocalReplica, Replicas};
+use crate::replicas::Replicas;
 use turn::Turn;
 
 /// The minimum interval between two searches for logs to compact, regardless of the configuration, because each search
@@ -70,10 +70,11 @@ impl Cleaner {
     async fn round(&mut self) -> bool {
         let wall_ms = self.wall_ms();
         self.roll_overdue(wall_ms).await;
-        self.failed.retain(|id, _| self.replicas.table().get(*id).is_some());
+        self.failed.retain(|id, _| self.replicas.is_open(*id));
         let pausing = self.failed.iter().filter(|(_, (_, until))| *until > self.cx.rt.now());
-        let (mut skipped, mut has_compacted) = (pausing.map(|(id, _)| *id).collect(), false);
-        while let Some(id) = self.next_to_compact(self.wall_ms(), &skipped) {
+        let mut skipped = pausing.map(|(id, _)| *id).collect();
+        let mut has_compacted = false;
+        while let Some(id) = self.logs.next_to_compact(self.wall_ms(), &skipped) {
             skipped.insert(id);
             let Ok(dir) = self.logs.dir_of(id) else { continue };
             match self.compact(&dir, id).await {
@@ -93,7 +94,8 @@ impl Cleaner {
         self.replicas.look_for_damage(id);
         let pause = self.failed.get(&id).map_or(FAILED_PAUSE_MIN, |(pause, _)| FAILED_PAUSE_MAX.min(2 * *pause));
         self.failed.insert(id, (pause, self.cx.rt.now().after(pause)));
-        let (name, seconds) = (self.cx.name_of(id), pause.as_secs());
+        let name = self.cx.name_of(id);
+        let seconds = pause.as_secs();
         tracing::warn!("{name}: compaction failed, no record is lost; the next attempt is in {seconds} s: {error}");
     }
 
@@ -101,17 +103,12 @@ impl Cleaner {
         let configured = self.cx.running(&self.cx.image()).own().log_cleaner_dedupe_buffer_size;
         let budget_bytes = configured.min(limits::compaction_bytes(self.cx.rt.memory_bytes()));
         let bytes_max = budget_bytes.min(limits::COMPACTION_BYTES_MAX);
-        let keys_bytes = self.replicas.table().get(id).map(|replica| replica.log.compaction_keys_bytes(bytes_max));
-        let keys_bytes = keys_bytes.ok_or(CompactError::Stopped)?;
+        let keys_bytes = self.logs.compaction_keys_bytes(id, bytes_max).ok_or(CompactError::Stopped)?;
         let turn = Turn::take(&self.cx, keys_bytes, budget_bytes).await.ok_or(CompactError::Stopped)?;
         let compacted = async {
-            let (wall_ms, secret) = (self.wall_ms(), self.cx.rt.random_u128());
-            let try_plan = || {
-                let table = &mut *self.replicas.table_mut();
-                let replica = table.get_mut(id)?;
-                let plan = replica.log.compaction_plan(wall_ms, replica.role.replicated(), keys_bytes, secret)?;
-                Some((plan, replica.at_work.enter()))
-            };
+            let wall_ms = self.wall_ms();
+            let secret = self.cx.rt.random_u128();
+            let try_plan = || self.logs.plan_compaction(id, wall_ms, keys_bytes, secret);
             let mut planned = try_plan();
             if planned.is_none() {
                 // Abort entries may have to be loaded first.
@@ -177,42 +174,8 @@ impl Cleaner {
 
     /// Rolls and seals the active segments whose records have waited for `max.compaction.lag.ms`.
     async fn roll_overdue(&self, wall_ms: i64) {
-        let rolled: Vec<PartitionId> = {
-            let table = &mut *self.replicas.table_mut();
-            let overdue = table.filter_mut(is_compacted).filter(|_| !self.cx.is_stopping());
-            overdue.filter_map(|replica| replica.log.roll_for_compaction(wall_ms).then_some(replica.id)).collect()
-        };
-        for id in rolled {
+        for id in self.logs.roll_for_compaction(wall_ms) {
             or(self.logs.maintain_at_once(id), self.cx.rt.sleep(SEAL_WAIT)).await;
         }
     }
-
-    /// The log that needs a compaction most, if any does.
-    fn next_to_compact(&self, wall_ms: i64, skipped: &BTreeSet<PartitionId>) -> Option<PartitionId> {
-        self.replicas.update(|table, effects| {
-            let mut next: Option<(f64, PartitionId)> = None;
-            for replica in table.filter_mut(is_compacted) {
-                if self.cx.is_stopping() {
-                    continue;
-                }
-                replica.release_tombstones(replica.id);
-                let high_watermark = replica.role.offsets().high_watermark().0;
-                // A repair needs the claim on the segments, and each new compaction would take it first.
-                if !skipped.contains(&replica.id)
-                    && !self.replicas.damage.has(replica.id)
-                    && let Some(urgency) = replica.log.compaction_due(wall_ms, high_watermark)
-                    && next.is_none_or(|(most, _)| urgency > most)
-                {
-                    next = Some((urgency, replica.id));
-                }
-                // Maintenance may first have to find out how old the log's segments are.
-                self.logs.maintain_if_due(replica, effects);
-            }
-            next.map(|(_, id)| id)
-        })
-    }
-}
-
-fn is_compacted(replica: &LocalReplica) -> bool {
-    replica.log.config().compaction.is_some()
 }

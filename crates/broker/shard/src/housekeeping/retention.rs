@@ -10,14 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
-use model::PartitionId;
 use storage::destroy::DeleteReason;
-use storage::log::Now;
 
 use super::Housekeeping;
 use super::notices::{Notices, Sum};
 use crate::age_clock::AgeClock;
-use crate::replicas::Role;
 
 /// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks space or
 /// another resource.
@@ -38,25 +35,20 @@ impl Housekeeping {
         let interval =
             Duration::from_millis(self.cx.config.broker.log_retention_check_interval_ms).max(CHECK_INTERVAL_MIN);
         let pause = interval.min(FIRST_CHECK);
-        let (mut clock, mut notices) = (AgeClock::default(), Notices::default());
+        let mut clock = AgeClock::default();
+        let mut notices = Notices::default();
         let mut next_check = self.cx.rt.now().after(pause);
         loop {
             self.cx.rt.sleep(pause).await;
             let wall_ms = clock.read(self.cx.rt.now(), self.cx.rt.wall_ms());
             self.remove_destroyed().await;
-            if self.cx.rt.now() < next_check && !self.lacks_anything() {
+            if self.cx.rt.now() < next_check && !self.logs.has_shortage() {
                 continue;
             }
             next_check = self.cx.rt.now().after(interval);
             self.check_all(wall_ms).await;
             self.log_deleted(&mut notices);
         }
-    }
-
-    /// Does a log wait for space, descriptors or memory?
-    fn lacks_anything(&self) -> bool {
-        let table = self.replicas.table();
-        !self.replicas.unopened().is_empty() || table.iter().any(|replica| replica.log.shortage().is_some())
     }
 
     /// Removes the directories of deleted topics and moved replicas. In each data directory, one shard does so for all.
@@ -70,39 +62,19 @@ impl Housekeeping {
     }
 
     async fn check_all(&self, wall_ms: i64) {
-        let ids: Vec<PartitionId> = self.replicas.table().ids();
+        let ids = self.logs.open_ids();
         for some in ids.chunks(LOGS_PER_TURN) {
-            let checks = stream::iter(some).map(|id| self.check(*id, wall_ms));
+            let checks = stream::iter(some).map(|id| self.logs.apply_retention(*id, wall_ms));
             checks.buffer_unordered(LOGS_AT_ONCE).collect::<Vec<()>>().await;
             self.cx.rt.yield_now().await;
         }
     }
 
-    /// Checks one log, and waits for the maintenance that is due.
-    async fn check(&self, id: PartitionId, wall_ms: i64) {
-        {
-            let table = &mut *self.replicas.table_mut();
-            let Some(replica) = table.get_mut(id) else { return };
-            // Only the leader decides what is deleted, and its followers take over its log start: if each replica
-            // decided, clocks that differ would lead to different log starts.
-            let deletable_below = match &replica.role {
-                Role::Leader(leading) => leading.leader.offsets().high_watermark().0,
-                Role::Follower(following) => following.follower.offsets().log_start().0,
-            };
-            replica.log.look_over(Now { monotonic_ms: self.cx.monotonic_ms(), wall_ms }, deletable_below);
-            self.replicas.count_tail(replica);
-        }
-        self.logs.maintain_at_once(id).await;
-    }
-
     /// Logs what was deleted, and why.
     fn log_deleted(&self, notices: &mut Notices<DeletedOf>) {
-        for replica in self.replicas.table_mut().iter_mut() {
-            for (reason, deleted) in replica.log.take_deleted() {
-                let sum = Sum { records: deleted.records, bytes: deleted.bytes };
-                notices.count((replica.metrics.topic.clone(), reason), sum);
-            }
-        }
+        self.logs.take_deleted(|topic, reason, deleted| {
+            notices.count((topic.clone(), reason), Sum { records: deleted.records, bytes: deleted.bytes });
+        });
         for ((topic, reason), Sum { records, bytes }) in notices.take_due(self.cx.rt.now()) {
             tracing::info!("deleted {records} records ({bytes} bytes) of topic {topic}: {reason}");
         }

@@ -24,9 +24,9 @@ impl Leaders {
         // half of that time to notice that it has lost the controller, so only the other half is left.
         let controller_timeout = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms / 2);
         while !self.cx.is_stopping() {
-            self.replicas.until_timer_is_wanted().await;
+            self.replicas.leader_timer_wanted.notified().await;
             loop {
-                let is_produce_waiting = self.replicas.has_waiters();
+                let is_produce_waiting = self.replicas.produces.pending.has_waiters();
                 let pause = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP } else { limits::ISR_CHECK_INTERVAL };
                 self.cx.rt.sleep(pause).await;
                 if !self.tick(controller_timeout) && !is_produce_waiting {
@@ -108,6 +108,6 @@ impl Leaders {
                 }
             }
         });
-        self.replicas.wake_timer();
+        self.replicas.leader_timer_wanted.notify();
     }
 }

@@ -69,7 +69,7 @@ impl Leaders {
                 let replica = table.get_mut(id);
                 replica
                     .into_iter()
-                    .for_each(|replica| self.replicas.on_full_replica(replica, stream.broker, remedy, effects));
+                    .for_each(|replica| self.logs.full_disks.on_full_replica(replica, stream.broker, remedy, effects));
             }
             Message::Ack(ack) => {
                 if let Err(fault) = self.on_ack(table, stream, id, &ack, effects) {
@@ -130,7 +130,7 @@ impl Leaders {
             leading.streams.remove(index);
             leading.leader.on_disconnected(stream.broker, self.cx.rt.now(), effects);
             leading.on_moved(id);
-            self.replicas.wake_timer();
+            self.replicas.leader_timer_wanted.notify();
         }
     }
 

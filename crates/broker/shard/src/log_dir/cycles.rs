@@ -18,7 +18,8 @@ use super::pacer::{NextCycle, Pacer};
 pub(crate) struct FlushCycles {
     rt: Rt,
     drive: DriveShare,
-    /// The drive is short of operations, so the next cycle waits until then.
+    /// The earliest time for the next flush cycle, while cycles are spaced out because the drive is at its limit of
+    /// operations per second.
     interval_end: Cell<Option<Monotonic>>,
     pub(super) pacer: RefCell<Pacer>,
     /// The logs that have unflushed data, in the order in which they got it; each at most once.
@@ -151,7 +152,8 @@ impl FlushCycles {
 
     /// Called only by the flush loop.
     pub(crate) async fn until_next_may_begin(&self) {
-        // The sockets stay watched, because their records must reach the other shards before the interval ends.
+        // Connections keep reading during this wait (`is_closed` stays false), because their records must reach the
+        // other shards before the interval ends.
         if let Some(end) = self.interval_end.take() {
             self.rt.sleep_until(end).await;
         }
@@ -161,7 +163,7 @@ impl FlushCycles {
             let next = self.pacer.borrow().next_cycle(self.rt.now());
             match next {
                 NextCycle::Now => break,
-                NextCycle::At(due) => or(self.next_end(), self.until_woken_and(due)).await,
+                NextCycle::At(due) => or(self.next_end(), self.until_woken_and_due(due)).await,
                 NextCycle::AfterOldest => self.next_end().await,
             }
         }
@@ -169,16 +171,18 @@ impl FlushCycles {
         self.opening.beat();
         // Lets connections append the requests that they have read already.
         self.rt.yield_now().await;
-        // Without records there is no cycle to delay, and the timer would wake the shard once more for each request.
+        // Wait for further produce requests only if there are records to flush. Otherwise there is no cycle to delay,
+        // and the timer would wake the shard once more for each request.
         if self.dirty_logs() > 0 {
             self.until_produces_arrive().await;
         }
-        // The caller now looks at all work, so earlier wake-ups need no further round.
+        // Discard a pending wake-up: the flush loop is about to look at all work anyway.
         self.until_woken().now_or_never();
     }
 
-    /// Sets the timer only once there may be work for the next cycle. Otherwise each slow cycle would wake the shard twice.
-    async fn until_woken_and(&self, due: Monotonic) {
+    /// Waits until there may be work for the next cycle, and then until `due`. Setting the timer first would wake the
+    /// shard twice for each slow cycle.
+    async fn until_woken_and_due(&self, due: Monotonic) {
         self.until_woken().await;
         self.rt.sleep_until(due).await;
     }

@@ -20,7 +20,7 @@ use storage::journal::{Entry, EntryPlan, FREE_SPACE_PARTS, Journal, Lease};
 use storage::log::Unwritten;
 
 use super::LogDir;
-use super::planner::Allowance;
+use super::planner::QuietAllowance;
 
 /// Divides the memory for a shard's journals between its data directories. If it is too little for all, the first
 /// directories with small writes get a journal.
@@ -48,9 +48,10 @@ pub(super) struct Journalling {
     missed: usize,
     /// Nothing new goes into the journal: it is being emptied.
     is_closed: bool,
-    /// The next entry's number when the journal was last cleared.
+    /// The journal entries below this number were removed when the journal was last cleared.
     cleared_below: u64,
-    /// The replicas that have left, each with the number of its newest entry, for as long as that may be replayed.
+    /// The replicas that have left this directory, each with the number of its newest journal entry, for as long as a
+    /// restart could replay that entry.
     departed: BTreeMap<PartitionId, u64>,
 }
 
@@ -116,13 +117,14 @@ impl LogDir {
         self.journal.borrow().made()?.awaited().cloned()
     }
 
-    /// Called in each round of housekeeping: asks the quiet logs to write back whose turn has come. `unwritten` also gets
-    /// the [`LogDir::awaited_lease`].
+    /// Asks some of the logs that have had no recent writes to write their records from the journal to their own files.
+    /// Housekeeping calls this in each round. `unwritten` tells what a log's files lack, given the
+    /// [`LogDir::awaited_lease`].
     pub(crate) fn tend_journal(&self, unwritten: impl Fn(PartitionId, Option<&Lease>) -> Unwritten) {
         let journalling = &mut *self.journal.borrow_mut();
         journalling.prune_departed();
         let Some(journal) = journalling.made() else { return };
-        let allowance = Allowance::new(self.journal_budget.file_bytes, self.cx.shards);
+        let allowance = QuietAllowance::new(self.journal_budget.file_bytes, self.cx.shards);
         let write_backs = &mut self.planner.borrow_mut().write_backs;
         write_backs.on_round(journal.next_number(), allowance, |id| unwritten(id, journal.awaited()));
         if !journal.is_free() {
@@ -130,7 +132,8 @@ impl LogDir {
         }
     }
 
-    /// Asks a log to write back, because a task waits for that. The task asks again while it waits.
+    /// Asks a log to write its records from the journal to its own files, because a task waits for that. The task must
+    /// repeat the request while it waits.
     pub(crate) fn write_back_soon(&self, id: PartitionId) {
         self.planner.borrow_mut().write_backs.ask(id);
         self.cycles.wake();
@@ -206,7 +209,8 @@ impl LogDir {
         }
     }
 
-    /// Called when the shard stops. If a log still needs the journal, the next start replays it.
+    /// Empties the journal when the shard stops, and leaves its files for the next run. If a log still needs the
+    /// journal, it stays as it is, and the next start replays it.
     pub(crate) async fn close_journal(&self) {
         let _one_at_a_time = self.emptying.lock().await;
         if self.clear_journal().await {
@@ -217,6 +221,7 @@ impl LogDir {
         }
     }
 
+    /// Turns the files of an empty journal into spare files, which the next start reuses without reading them.
     async fn leave_spares(&self, journal: Journal) {
         if let Err(error) = journal.into_spares(&self.disk, self.path()).await {
             tracing::warn!("the next start will read the shard's journal, although it is empty: {error}");

@@ -1,7 +1,7 @@
 //! Waits for space in a directory, and keeps the writes that could not wait.
 //!
 //! *Invariants*: no task waits for space while metadata, a flush cycle or a stop waits for that task, because the space
-//! may come only with the next metadata. Such a task leaves its write owed. What relies on the write is refused until
+//! may come only with the next metadata. Such a task postpones its write. What relies on the write is refused until
 //! the write is done: the next open of a log, or a follower's acknowledgement.
 //!
 //! | what lacks space | what the broker does |
@@ -27,11 +27,14 @@ use super::{LogDir, NotOpened};
 /// Decides after each failed attempt whether a write goes on waiting for space.
 pub(crate) type MayWait<'a> = &'a dyn Fn() -> bool;
 
+/// The writes in a directory that failed for lack of space, and were postponed because their tasks could not wait.
 #[derive(Default)]
-pub(super) struct Owed {
-    /// The logs that were given up, each with the number of its newest entry in the journal.
+pub(super) struct WritesAwaitingSpace {
+    /// The logs that were closed before their truncation or removal was durable, each with the number of its newest
+    /// entry in the journal.
     logs: RefCell<BTreeMap<PartitionId, u64>>,
-    /// How far the epoch journal must be durable for the batches that followers have flushed, while it is not.
+    /// The position up to which the epoch journal has yet to become durable, for batches that followers have flushed.
+    /// `None` if no such write is postponed.
     epochs: Cell<Option<EpochLsn>>,
 }
 
@@ -58,44 +61,46 @@ impl LogDir {
         self.works()
     }
 
-    /// Makes the leader epochs of a flush cycle durable, or else leaves them to a task of their own.
-    pub(crate) async fn write_or_owe_epochs(self: &Rc<Self>, lsn: EpochLsn) {
+    /// Makes the leader epochs of a flush cycle durable. If the disk is full, a separate task does so later.
+    pub(crate) async fn write_or_postpone_epochs(self: &Rc<Self>, lsn: EpochLsn) {
         let Err(NotOpened::NoSpace) = self.make_epochs_durable(lsn, &|| false).await else { return };
-        if self.owed.epochs.replace(Some(self.recovery.end_lsn())).is_none() {
-            self.cx.rt.spawn(self.clone().write_owed_epochs());
+        if self.awaiting_space.epochs.replace(Some(self.recovery.end_lsn())).is_none() {
+            self.cx.rt.spawn(self.clone().write_postponed_epochs());
         }
     }
 
-    async fn write_owed_epochs(self: Rc<Self>) {
-        while let Some(lsn) = self.owed.epochs.get()
+    async fn write_postponed_epochs(self: Rc<Self>) {
+        while let Some(lsn) = self.awaiting_space.epochs.get()
             && self.make_epochs_durable(lsn, &|| true).await.is_ok()
         {
-            self.owed.epochs.update(|owed| owed.filter(|owed| *owed > lsn));
+            self.awaiting_space.epochs.update(|awaited| awaited.filter(|awaited| *awaited > lsn));
         }
     }
 
-    /// While this holds, the directory's followers must acknowledge nothing.
-    pub(crate) fn owes_epochs(&self) -> bool {
-        self.owed.epochs.get().is_some()
+    /// Whether leader epochs wait for space. Meanwhile, the directory's followers must acknowledge nothing.
+    pub(crate) fn has_postponed_epochs(&self) -> bool {
+        self.awaiting_space.epochs.get().is_some()
     }
 
-    /// A log was closed before the directory's files were ready for its truncation or removal.
+    /// Notes that a log was closed before the writes for its truncation or removal were done. `journalled` is the
+    /// number of the log's newest entry in the journal.
     pub(crate) fn on_given_up(&self, id: PartitionId, journalled: u64) {
-        self.owed.logs.borrow_mut().insert(id, journalled);
+        self.awaiting_space.logs.borrow_mut().insert(id, journalled);
         self.recovery.on_given_up(id);
     }
 
-    /// Does the writes that a log left when it was given up. It can then be opened as after a crash.
-    pub(crate) async fn write_owed(&self, id: PartitionId) -> Result<(), NotOpened> {
-        let Some(journalled) = self.owed.logs.borrow().get(&id).copied() else { return Ok(()) };
+    /// Does the writes that were postponed when a log was closed for lack of space. The log can then be opened as after
+    /// a crash.
+    pub(crate) async fn do_postponed_writes(&self, id: PartitionId) -> Result<(), NotOpened> {
+        let Some(journalled) = self.awaiting_space.logs.borrow().get(&id).copied() else { return Ok(()) };
         self.save_checkpoint(&|| false).await?;
         self.make_epochs_durable(self.recovery.end_lsn(), &|| false).await?;
         self.forget_journalled(journalled).await?;
-        self.forget_owed(id);
+        self.forget_postponed_writes(id);
         Ok(())
     }
 
-    pub(crate) fn forget_owed(&self, id: PartitionId) {
-        self.owed.logs.borrow_mut().remove(&id);
+    pub(crate) fn forget_postponed_writes(&self, id: PartitionId) {
+        self.awaiting_space.logs.borrow_mut().remove(&id);
     }
 }

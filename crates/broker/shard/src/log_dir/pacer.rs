@@ -53,21 +53,21 @@ pub(crate) enum Class {
     Upload,
 }
 
-/// A class pauses `pause` parts of the time for `work` parts that it works.
-struct Share {
+/// How a class of background work divides its time: it pauses for `pause` parts after it has worked for `work` parts.
+struct WorkPauseRatio {
     work: u32,
     pause: u32,
     pause_max: Duration,
 }
 
 impl Class {
-    const fn share(self) -> Share {
+    const fn work_pause_ratio(self) -> WorkPauseRatio {
         match self {
-            Class::Backlog => Share { work: 1, pause: 1, pause_max: Duration::from_millis(1) },
-            Class::CatchUp => Share { work: 2, pause: 1, pause_max: Duration::from_millis(10) },
-            Class::Compaction => Share { work: 1, pause: 1, pause_max: Duration::MAX },
-            Class::Upload => Share { work: 1, pause: 2, pause_max: Duration::from_millis(20) },
-            Class::Scrub | Class::Repair => Share { work: 1, pause: 0, pause_max: Duration::ZERO },
+            Class::Backlog => WorkPauseRatio { work: 1, pause: 1, pause_max: Duration::from_millis(1) },
+            Class::CatchUp => WorkPauseRatio { work: 2, pause: 1, pause_max: Duration::from_millis(10) },
+            Class::Compaction => WorkPauseRatio { work: 1, pause: 1, pause_max: Duration::MAX },
+            Class::Upload => WorkPauseRatio { work: 1, pause: 2, pause_max: Duration::from_millis(20) },
+            Class::Scrub | Class::Repair => WorkPauseRatio { work: 1, pause: 0, pause_max: Duration::ZERO },
         }
     }
 }
@@ -82,7 +82,7 @@ const PRODUCERS_RECENT: Duration = Duration::from_millis(250);
 /// The shortest time slice of [`Class::Backlog`].
 const SLICE_MIN: Duration = Duration::from_micros(100);
 /// The longest wait of [`Class::Backlog`] for a flush cycle.
-pub(super) const SLICE_WAIT_MAX: Duration = Class::Backlog.share().pause_max;
+pub(super) const SLICE_WAIT_MAX: Duration = Class::Backlog.work_pause_ratio().pause_max;
 /// While there are producers, a response with backlog is sent in pieces of this size.
 const RESPONSE_PIECE_BYTES: usize = 128 << 10;
 /// Maximum number of chunks in flight to a follower that catches up. This many fill the largest window of a stream.
@@ -100,7 +100,7 @@ pub(crate) struct Step {
 impl Step {
     /// The pause that must follow this step, under the operator's limit.
     pub(super) fn pause(self, class: Class, bytes_per_second: f64) -> Duration {
-        let Share { work, pause, pause_max } = class.share();
+        let WorkPauseRatio { work, pause, pause_max } = class.work_pause_ratio();
         let by_share = if self.is_urgent { Duration::ZERO } else { (self.time * pause / work).min(pause_max) };
         by_share.max(time_for(self.bytes as f64, bytes_per_second).saturating_sub(self.time))
     }
@@ -199,7 +199,7 @@ impl Pacer {
 
     /// Background work has given way for the time `paused`, which earns it the next slice.
     pub(super) fn open_slice(&mut self, now: Monotonic, paused: Duration) {
-        let Share { work, pause, pause_max } = Class::Backlog.share();
+        let WorkPauseRatio { work, pause, pause_max } = Class::Backlog.work_pause_ratio();
         self.slice_end = Some(now.after((paused.min(pause_max) * work / pause).max(SLICE_MIN)));
     }
 

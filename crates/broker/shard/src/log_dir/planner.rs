@@ -27,7 +27,7 @@ use model::{Monotonic, PartitionId};
 use storage::journal::{ENTRY_ROOM_BYTES, SHARE_HEADER_BYTES};
 
 use deferred::{CREATIONS_MAX, Deferred};
-pub(super) use quiet::Allowance;
+pub(super) use quiet::QuietAllowance;
 use write_backs::WriteBacks;
 
 /// The most logs that write to their own files in one cycle, or in one group of deferred writes. Each takes a descriptor

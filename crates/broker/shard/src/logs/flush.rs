@@ -47,7 +47,7 @@ impl FlushCycle {
 impl Logs {
     /// Begins the flush cycles of a directory for as long as the shard lives.
     pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
-        dir.planner.borrow_mut().limit_files(self.replicas.log_memory.open_files / self.dirs.all().len());
+        dir.planner.borrow_mut().limit_files(self.replicas.log_memory.open_files_max() / self.dirs.all().len());
         let cycles = &dir.cycles;
         let mut due = None;
         loop {
@@ -99,9 +99,9 @@ impl Logs {
     ) {
         let outcome = self.make_durable(&dir, &cycle, plans, entry, epochs).await;
         dir.cycles.until_oldest(number).await;
-        let waiting = self.replicas.produces_waiting();
+        let waiting = self.replicas.produces.pending.calls_in_series();
         self.apply_cycle(&dir, cycle, outcome);
-        dir.cycles.end(waiting - self.replicas.produces_waiting());
+        dir.cycles.end(waiting - self.replicas.produces.pending.calls_in_series());
     }
 
     async fn make_durable(
@@ -123,7 +123,7 @@ impl Logs {
         let outcome = match epochs {
             None => durable.await,
             // A new leader epoch must be durable before its batches are acknowledged. An error fails the directory.
-            Some(lsn) => join(durable, dir.write_or_owe_epochs(lsn)).await.0,
+            Some(lsn) => join(durable, dir.write_or_postpone_epochs(lsn)).await.0,
         };
         let ended = self.cx.rt.now();
         self.cx.metrics.flushing.add(begun, ended);
@@ -231,7 +231,7 @@ impl Logs {
                 replica.on_flushed(flushed_end, effects);
                 self.after_cycle(replica, effects);
             }
-            self.replicas.limit_tails(table);
+            self.replicas.log_memory.limit_tails_and_indexes(table);
         });
         for (id, error) in failures {
             dir.on_write_failed(&error);
@@ -273,7 +273,7 @@ impl Logs {
             replica.mark_dirty();
         }
         replica.update_metrics();
-        self.replicas.count_tail(replica);
+        self.replicas.log_memory.count_tail(replica);
         self.maintain_if_due(replica, effects);
     }
 }

@@ -21,7 +21,7 @@ use crate::replicas::LocalReplica;
 /// How long [`Logs::complete_files`] waits, and how often it checks.
 const COMPLETION_WAIT: Duration = Duration::from_secs(30);
 const COMPLETION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
-/// A save replaces a few small files.
+/// What saving a log's state costs in the drive's budget. A save replaces a few small files.
 const SAVE_COST_BYTES: usize = 8 * OPERATION_BYTES;
 /// How often a step that waits for the drive's budget checks whether it holds up other work.
 const URGENCY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,6 +33,7 @@ struct Step {
     at_work: Pass,
 }
 
+/// Queues a maintenance step for the drive's budget if the step saves a log's state. Any other step may run at once.
 pub(super) fn claim_for(dir: &LogDir, plan: &MaintenancePlan) -> Claim {
     if plan.is_save() { dir.drive.claim(Lane::Upkeep, SAVE_COST_BYTES) } else { Claim::default() }
 }
@@ -76,7 +77,7 @@ impl Logs {
     async fn maintain(self: &Rc<Self>, id: PartitionId, first: Step) {
         let mut next = Some(first);
         while let Some(Step { plan, dir, at_work }) = next.take() {
-            let claim = self.await_turn(id, claim_for(&dir, &plan)).await;
+            let claim = self.await_drive_budget(id, claim_for(&dir, &plan)).await;
             if self.cx.config.injected.keep_drive_budget {
                 std::mem::forget(dir.drive.claim(Lane::Upkeep, OPERATION_BYTES));
             }
@@ -91,9 +92,10 @@ impl Logs {
         }
     }
 
-    /// Returns an admitted claim. A log that is being closed or truncated skips the queue, because a change of leaders may
-    /// wait for its step. So does a log that must delete a segment, because the disk may be filling up.
-    async fn await_turn(&self, id: PartitionId, claim: Claim) -> Claim {
+    /// Waits until the drive's budget admits a log's maintenance step, and returns the claim to run it with. A log that
+    /// is being closed or truncated skips the queue, because a change of leaders may wait for its step. So does a log
+    /// that must delete a segment, because the disk may be filling up.
+    async fn await_drive_budget(&self, id: PartitionId, claim: Claim) -> Claim {
         let admitted = async {
             claim.admitted().await;
             claim

@@ -7,7 +7,7 @@ use model::{LeaderEpoch, PartitionId, level};
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use storage::checkpoints::Checkpoint;
 use storage::epoch_journal::EpochChange;
-use storage::log::{KnownPoints, Log, LogConfig, LogFiles, OPENING_BYTES};
+use storage::log::{KnownPoints, Log, LogConfig, LogFiles};
 
 use super::Logs;
 use crate::log_dir::{LogDir, NotOpened};
@@ -24,7 +24,7 @@ impl Logs {
         let (Some(topic), Some(config)) = (topic, config) else {
             return Err(NotOpened::Failed("its topic is gone".into()));
         };
-        dir.write_owed(id).await?;
+        dir.do_postponed_writes(id).await?;
         dir.forget_departed(id).await?;
         let home = dir.home(&topic.directory, id).await?;
         if !home.is_made() {
@@ -34,9 +34,10 @@ impl Logs {
         let known = self.known_of(dir, id, leader_epoch);
         let high_watermark = known.high_watermark;
         let mut opened = {
-            let (cache, memory) = (&self.replicas.read_cache, &self.replicas.log_memory);
-            let _memory = if home.is_made() { Some(memory.recovery.acquire(OPENING_BYTES).await) } else { None };
-            Log::open(&dir.disk, cache, &memory.budgets, home, config, known, self.cx.rt.wall_ms()).await?
+            let memory = &self.replicas.log_memory;
+            let _memory = if home.is_made() { Some(memory.reserve_for_recovery().await) } else { None };
+            Log::open(&dir.disk, memory.read_cache(), memory.budgets(), home, config, known, self.cx.rt.wall_ms())
+                .await?
         };
         opened.log.reuse_segments(&dir.reuse);
         self.cx.metrics.recovered(opened.report.scanned_bytes, opened.report.torn.is_some());

@@ -1,7 +1,8 @@
-//! Stops the logs of a shard, in time however slow the drive is.
+//! Stops the logs of a shard by a deadline, however slow the drive is.
 //!
-//! *Invariants*: everything that was appended is flushed, and a checkpoint is written. Write-backs and saves only shorten
-//! the next start, so they end at a deadline; the drive's budget keeps what is in flight then small.
+//! *Invariants*: everything that was appended is flushed, and a checkpoint is written. Write-backs and saves of the
+//! logs' state only shorten the next start, so none begins after the deadline. The drive's budget keeps small what is
+//! still in flight at that time.
 
 use std::time::Duration;
 
@@ -14,22 +15,25 @@ use super::Logs;
 use super::maintenance::claim_for;
 use crate::log_dir::LogDir;
 
-/// How long a stopping shard may spend on saving the state of its logs. The next start reads the ends of the others.
+/// How long a stopping shard may spend on saving the state of its logs. The next start scans the ends of the logs that
+/// were not saved in time.
 const SAVE_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Logs {
-    /// Called once the shard is stopping.
+    /// Flushes all logs and writes the checkpoints, once the shard is stopping. Work that only shortens the next start
+    /// ends at `deadline`.
     pub(crate) async fn stop(&self, deadline: Monotonic) {
         self.stop_deadline.set(Some(deadline));
-        join_all(self.dirs.working().map(|dir| self.stop_in(dir, deadline))).await;
+        join_all(self.dirs.working().map(|dir| self.stop_directory(dir, deadline))).await;
         self.dirs.all().iter().for_each(|dir| dir.drive.leave());
     }
 
+    /// Whether the shard is stopping, and its deadline for optional work has passed.
     pub(super) fn is_out_of_time(&self) -> bool {
         self.stop_deadline.get().is_some_and(|deadline| self.cx.rt.now() >= deadline)
     }
 
-    async fn stop_in(&self, dir: &LogDir, deadline: Monotonic) {
+    async fn stop_directory(&self, dir: &LogDir, deadline: Monotonic) {
         dir.cycles.wake();
         dir.all_flushed.notified().await;
         dir.close_journal().await;

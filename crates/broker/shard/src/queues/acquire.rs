@@ -13,35 +13,38 @@ use queues::{Demand, Grant, Queue};
 use records::batch::SharedBatches;
 
 use super::Queues;
-use super::share::{Share, State};
+use super::share::{SharePartition, SharePartitionState};
 use super::stock::{Portion, Stock};
 use crate::reads::Limit;
 
-/// The size of a read that is kept for the next fetches, and of any other.
+/// The size of a read whose records are kept in memory for the group's next fetches.
 const STOCK_BYTES: usize = 1 << 20;
+/// The size of a read whose records serve only the current fetch.
 const READ_BYTES: usize = 128 << 10;
 /// After this many reads without a record to deliver, the next partition has its turn.
 const EMPTY_READS_MAX: usize = 4;
 
-/// One fetch's turn at one partition.
-struct Turn {
+/// The state of one share fetch while it reads and locks the records of one partition.
+struct FetchTurn {
     demand: Demand,
-    /// What is left of the response's bytes.
+    /// How many more bytes the response may take.
     limit: Limit,
     grant: Grant,
     records: SharedBatches,
     /// The end of the last batch in `records`.
     end_offset: i64,
-    /// The size of the batch that did not fit.
+    /// The size of the next batch, if it did not fit into the response.
     withheld_bytes: Option<usize>,
 }
 
-impl Turn {
-    /// The allowance never rises during a turn, so several reads take no more than one could.
-    fn follow_allowance(&mut self, state: &State) {
+impl FetchTurn {
+    /// Lowers the number of records that this fetch may lock to the session's current fair share. The number never
+    /// rises during a turn, so several reads take no more records than one could.
+    fn follow_allowance(&mut self, state: &SharePartitionState) {
         self.demand.allowance = self.demand.allowance.min(self.grant.records() + state.allowance(self.demand.holder));
     }
 
+    /// The offset to read next, or `None` if there is none behind the batches that the response has already.
     fn next_read(&self, queue: &Queue) -> Option<i64> {
         queue.next_read(self.demand, &self.grant).filter(|offset| *offset >= self.end_offset)
     }
@@ -55,11 +58,12 @@ impl Turn {
 }
 
 impl Queues {
-    /// Counts from each partition's first available record to its end, as Kafka does.
+    /// Estimates the bytes that wait for a share group, without locking any records. Like Kafka, this counts from
+    /// each partition's first available record to its end. Returns `None` if a partition has an error.
     pub(crate) fn measure(self: &Rc<Self>, call: &MeasureShares) -> Option<usize> {
         call.partitions.iter().try_fold(0, |sum: usize, id| {
             let share = self.join(&call.session, *id, None).ok()?;
-            let first = |state: &mut State| {
+            let first = |state: &mut SharePartitionState| {
                 let offset = state.queue.as_ref()?.next_offset()?;
                 (state.available > 0).then_some((offset, state.isolation()))
             };
@@ -67,7 +71,7 @@ impl Queues {
             let replica = self.replicas.led(*id, None).ok()?;
             let bytes = match replica.is_only_in_store(offset) {
                 true => usize::MAX,
-                false => replica.log.readable_bytes(offset, self.replicas.readable_end(&replica, isolation)),
+                false => replica.log.readable_bytes(offset, replica.readable_end(isolation)),
             };
             Some(sum.saturating_add(bytes.max(1)))
         })
@@ -79,8 +83,8 @@ impl Queues {
     ) -> impl Future<Output = Vec<Result<Acquired, ShareError>>> {
         let AcquireShares { session, partitions, mode, mut records_max, bytes_max, first_batch_bytes_max } = call;
         let shares = Vec::from_iter(partitions.iter().map(|id| self.join(&session, *id, Some(records_max))));
-        let (holder, mut limit) =
-            (session.holder, Limit { bytes: bytes_max, first_batch_bytes: first_batch_bytes_max });
+        let holder = session.holder;
+        let mut limit = Limit { bytes: bytes_max, first_batch_bytes: first_batch_bytes_max };
         async move {
             let mut outcomes = Vec::with_capacity(shares.len());
             for share in shares {
@@ -110,13 +114,14 @@ impl Queues {
         }
     }
 
+    /// Reads and locks the records of one partition for a fetch.
     async fn take_turn(
         self: &Rc<Self>,
-        share: &Rc<Share>,
+        share: &Rc<SharePartition>,
         demand: Demand,
         limit: Limit,
     ) -> Result<Acquired, ShareError> {
-        let mut turn = Turn {
+        let mut turn = FetchTurn {
             demand,
             limit,
             grant: Grant::default(),
@@ -126,18 +131,19 @@ impl Queues {
         };
         let outcome = self.fill(share, &mut turn).await;
         self.update(share, |state| state.line.end_turn(demand.holder))?;
-        let Turn { grant, records, withheld_bytes, .. } = turn;
+        let FetchTurn { grant, records, withheld_bytes, .. } = turn;
         if records.is_empty() {
             outcome?;
             return Ok(Acquired { withheld_bytes: withheld_bytes.filter(|_| demand.is_first), ..Acquired::default() });
         }
-        if let Some(replica) = self.replicas.table().get(share.partition) {
+        if let Some(replica) = self.replicas.serving(share.partition) {
             replica.metrics.counters.bytes_out.add_from_any_thread(records.len() as u64);
         }
         Ok(Acquired { records, is_alone: grant.is_alone(), deliveries: grant.deliveries, withheld_bytes: None })
     }
 
-    async fn fill(self: &Rc<Self>, share: &Rc<Share>, turn: &mut Turn) -> Result<(), ShareError> {
+    /// Reads and locks records until the fetch is full or the partition has no more for it.
+    async fn fill(self: &Rc<Self>, share: &Rc<SharePartition>, turn: &mut FetchTurn) -> Result<(), ShareError> {
         let mut empty_reads = 0;
         while empty_reads < EMPTY_READS_MAX && turn.grant.records() < turn.demand.records_max && turn.limit.has_room() {
             let before = turn.grant.records();
@@ -150,8 +156,12 @@ impl Queues {
         Ok(())
     }
 
-    /// Continues if another read may find records.
-    async fn read_and_lock(self: &Rc<Self>, share: &Rc<Share>, turn: &mut Turn) -> Result<ControlFlow<()>, ShareError> {
+    /// Reads once, and locks the records that the fetch may have. Returns `Continue` if another read may find more.
+    async fn read_and_lock(
+        self: &Rc<Self>,
+        share: &Rc<SharePartition>,
+        turn: &mut FetchTurn,
+    ) -> Result<ControlFlow<()>, ShareError> {
         let plan = self.update(share, |state| {
             turn.follow_allowance(state);
             let queue = state.queue.as_ref()?;
@@ -183,11 +193,12 @@ impl Queues {
         Ok(Continue(()))
     }
 
-    /// Returns `None` if the log has no batch for the turn now.
+    /// Reads batches from `offset` on. Returns `None` if the log has no batch now that fits into the response. `is_new`
+    /// means that the group has never been sent the records.
     async fn read(
         &self,
-        share: &Share,
-        turn: &mut Turn,
+        share: &SharePartition,
+        turn: &mut FetchTurn,
         offset: i64,
         is_new: bool,
         isolation: Isolation,
@@ -206,12 +217,13 @@ impl Queues {
         Ok(Some(Stock::new(offset, isolation, &fetched, &self.decoders, pause).await))
     }
 
-    /// Returns what it has added to the grant; `None`: the turn is over.
+    /// Locks records of `stock` for the fetch, and returns them by batch. Returns `None` if the fetch can get no more
+    /// from this partition. Only an injected fault passes an `outdated` queue.
     fn lock(
         &self,
-        state: &mut State,
+        state: &mut SharePartitionState,
         stock: &Rc<Stock>,
-        turn: &mut Turn,
+        turn: &mut FetchTurn,
         mut outdated: Option<Queue>,
     ) -> Option<Vec<Portion>> {
         if outdated.is_none() {
@@ -231,7 +243,8 @@ impl Queues {
         Some(stock.portions(&turn.grant.deliveries, offset))
     }
 
-    /// Kept reads leave half of the budget to locks and sessions.
+    /// The memory that is left for keeping records for later fetches. Kept records may fill only half of the budget, so
+    /// that locks and sessions have room.
     pub(super) fn room_to_keep(&self) -> usize {
         (self.memory.total() / 2).saturating_sub(self.memory.used())
     }

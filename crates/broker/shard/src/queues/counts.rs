@@ -1,7 +1,8 @@
 //! Counts locks and outcomes by group and topic, for operators.
 //!
-//! *Why* the counts outlast their shares: a record is often given up just when its last consumer dies.
-//! *Invariants*: an entry with locks stays, and its share pays for it. The others have a bound of their own.
+//! *Why* the counts outlast their share-partitions: a record is often given up just when its last consumer dies.
+//! *Invariants*: an entry that counts locks is never dropped, and its memory is charged to its share-partition. Entries
+//! without locks have a memory limit of their own.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,16 +14,18 @@ use model::{Monotonic, TopicId};
 
 use super::Queues;
 
+/// How long the counts of a group without locks are kept after their last change.
 const IDLE_KEPT_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The memory limit for the counts of groups without locks.
 const IDLE_BYTES_MAX: usize = 256 << 10;
-/// With its published copy, but without the group's id.
+/// The memory for one entry of counts and its copy in the metrics, without the group's id.
 const ENTRY_BYTES: usize = 256;
 
-/// Each entry has the time of its last change.
+/// The counts of locks and outcomes for each topic and share group, each with the time of its last change.
 #[derive(Default)]
-pub(super) struct Counts(BTreeMap<(TopicId, Arc<str>), (QueueCounts, Monotonic)>);
+pub(super) struct CountsByGroup(BTreeMap<(TopicId, Arc<str>), (QueueCounts, Monotonic)>);
 
-impl Counts {
+impl CountsByGroup {
     pub(super) fn add(&mut self, now: Monotonic, group_id: &Arc<str>, topic_id: TopicId, change: QueueCounts) {
         if change != QueueCounts::default() {
             let (counts, changed) = self.0.entry((topic_id, group_id.clone())).or_insert((QueueCounts::default(), now));
@@ -31,7 +34,8 @@ impl Counts {
         }
     }
 
-    /// A leader does not learn that a group was deleted, so its counts end no later than a consumer group's offsets do.
+    /// Drops the entries without locks that are too old or exceed their memory limit. A leader does not learn that a
+    /// group was deleted, so counts expire no later than a consumer group's offsets do.
     fn forget_idle(&mut self, now: Monotonic, offsets_retention: Duration) {
         let mut idle = Vec::from_iter(self.0.iter().filter(|(_, (counts, _))| counts.locked == 0));
         idle.sort_by_key(|(_, (counts, changed))| (counts.given_up == 0, Reverse(*changed)));
@@ -48,7 +52,8 @@ impl Counts {
 
 impl Queues {
     pub(crate) fn update_metrics(&self) {
-        let (all, image) = (&mut *self.counts.borrow_mut(), self.cx.image());
+        let all = &mut *self.counts.borrow_mut();
+        let image = self.cx.image();
         if all.0.is_empty() {
             return;
         }
@@ -68,7 +73,9 @@ mod tests {
 
     #[test]
     fn a_crowd_of_groups_displaces_neither_locks_nor_records_given_up() {
-        let (mut all, none, topic_id) = (Counts::default(), QueueCounts::default(), TopicId(Default::default()));
+        let mut all = CountsByGroup::default();
+        let none = QueueCounts::default();
+        let topic_id = TopicId(Default::default());
         all.add(Monotonic(0), &"holds".into(), topic_id, QueueCounts { locked: 1, ..none });
         all.add(Monotonic(0), &"fails".into(), topic_id, QueueCounts { given_up: 1, ..none });
         for number in 0..2_000 {
@@ -82,7 +89,8 @@ mod tests {
 
     #[test]
     fn idle_counts_end_with_a_short_retention_of_offsets() {
-        let (mut all, retention) = (Counts::default(), Duration::from_secs(120));
+        let mut all = CountsByGroup::default();
+        let retention = Duration::from_secs(120);
         let accepted = QueueCounts { accepted: 1, ..QueueCounts::default() };
         all.add(Monotonic(0), &"gone".into(), TopicId(Default::default()), accepted);
         all.forget_idle(Monotonic(0).after(retention / 2), retention);

@@ -1,9 +1,11 @@
-//! Loads a share's progress from the coordinator, and checks for each new session that it has not been reset since.
+//! Loads a share-partition's progress from the coordinator, and checks for each new session that the group has not been
+//! reset since.
 //!
-//! *Invariants*: a session gets records only after a load that began after it had joined. A start that the leader has
-//! chosen and a truncation are stored before the first delivery: the next leader could decide otherwise.
-//! *Why* it also checks now and then: a session can outlive a reset (`reset`). If it gets no records, no refused write
-//! would show that.
+//! *Invariants*: a session gets records only after a load that began after it had joined. If the leader chooses the
+//! group's start or truncates its progress, that is stored before the first delivery, because the next leader could
+//! decide otherwise.
+//! *Why* the check is also repeated regularly: a session can outlive a reset (`reset`). If the session gets no records,
+//! nothing is written, so no refused write would reveal the reset.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,16 +17,18 @@ use metadata::controller::offsets_topic;
 use model::share::{LoadProgress, Loaded, Progress};
 use queues::Queue;
 
-use super::reset::Mark;
-use super::share::{Share, ranges_bytes};
-use super::store::{Writer, refusal};
-use super::{ATTEMPT_MAX, BACKOFF, Queues, lineage};
+use super::reset::EndOffsets;
+use super::share::{SharePartition, ranges_bytes};
+use super::store::{ProgressWriter, refusal};
+use super::{ATTEMPT_MAX, BACKOFF, Queues, epoch_history};
 
+/// How often a share-partition asks the coordinator whether its group has been reset.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Queues {
-    /// Returns only when the share must end.
-    pub(super) async fn admit_sessions(self: &Rc<Self>, share: &Rc<Share>) -> Result<(), ShareError> {
+    /// Loads the progress, and lets each new session fetch once the coordinator has confirmed that the progress is
+    /// still valid. Returns only when the share-partition must end.
+    pub(super) async fn admit_sessions(self: &Rc<Self>, share: &Rc<SharePartition>) -> Result<(), ShareError> {
         loop {
             let is_due =
                 or(share.joined.notified().map(|()| false), self.cx.rt.sleep(CHECK_INTERVAL).map(|()| true)).await;
@@ -32,13 +36,13 @@ impl Queues {
             if newcomer.is_none() && !is_due && share.state.borrow().writer.is_some() {
                 continue;
             }
-            let mark = self.mark(share)?;
-            // Boxed to keep the task of a loaded share small.
+            let ends = self.end_offsets(share)?;
+            // The future is boxed, so that the share-partition's task stays small between loads.
             let loaded = Box::pin(self.load(share)).await?;
-            let state_epoch = share.state.borrow().writer.as_ref().map(Writer::state_epoch);
+            let state_epoch = share.state.borrow().writer.as_ref().map(ProgressWriter::state_epoch);
             match state_epoch {
-                None => Box::pin(self.begin(share, loaded, mark)).await?,
-                Some(state_epoch) if state_epoch == loaded.state_epoch => share.confirmed.set(mark),
+                None => Box::pin(self.begin(share, loaded, ends)).await?,
+                Some(state_epoch) if state_epoch == loaded.state_epoch => share.confirmed_ends.set(ends),
                 Some(_) => {
                     self.on_fenced(share);
                     return Err(ShareError::Fenced);
@@ -50,8 +54,9 @@ impl Queues {
         }
     }
 
-    async fn load(&self, share: &Share) -> Result<Loaded, ShareError> {
-        let (Share { partition, leader_epoch, .. }, mut backoff) = (share, BACKOFF);
+    async fn load(&self, share: &SharePartition) -> Result<Loaded, ShareError> {
+        let SharePartition { partition, leader_epoch, .. } = share;
+        let mut backoff = BACKOFF;
         loop {
             let call = LoadProgress {
                 group_id: share.group_id.to_string(),
@@ -66,12 +71,20 @@ impl Queues {
         }
     }
 
-    async fn begin(self: &Rc<Self>, share: &Rc<Share>, loaded: Loaded, mark: Mark) -> Result<(), ShareError> {
-        let (config, injected) = (share.state.borrow().config, self.cx.config.injected.shares);
+    /// Builds the queue from the loaded progress, or chooses the group's start if there is none. Returns once any
+    /// change to the progress is stored.
+    async fn begin(
+        self: &Rc<Self>,
+        share: &Rc<SharePartition>,
+        loaded: Loaded,
+        ends: EndOffsets,
+    ) -> Result<(), ShareError> {
+        let config = share.state.borrow().config;
+        let injected = self.cx.config.injected.shares;
         let memory = self.take_memory(ranges_bytes(loaded.progress.as_ref().map_or(0, |it| it.unfinished.len())))?;
         let queue = match &loaded.progress {
             Some(progress) => {
-                let mut queue = if self.can_complete(share, progress)? {
+                let mut queue = if self.can_complete_epoch_history(share, progress)? {
                     Queue::starting_at(progress.end_offset, config, injected)
                 } else {
                     Queue::new(progress, config, injected)
@@ -91,21 +104,27 @@ impl Queues {
             }
             None => Queue::starting_at(self.choose_start(share).await?, config, injected),
         };
-        share.confirmed.set(Mark { delivered_end_offset: queue.end_offset(), ..mark });
+        share.confirmed_ends.set(EndOffsets { delivered_end_offset: queue.end_offset(), ..ends });
         let coordinator =
             offsets_topic(&self.cx.image()).ok_or(ShareError::UnknownGroup)?.partition_for(&share.group_id);
-        let (change, writer) = (queue.changes(), Writer::new(coordinator, loaded.state_epoch));
+        let change = queue.changes();
+        let writer = ProgressWriter::new(coordinator, loaded.state_epoch);
         self.write_number.update(|number| number.max(loaded.number));
-        // From here on the share is charged.
+        // The update below charges the queue's memory to the share-partition, so the reservation ends.
         drop(memory);
-        self.update(share, |state| (state.queue, state.writer, state.start_max) = (Some(queue), Some(writer), None))?;
+        self.update(share, |state| {
+            state.queue = Some(queue);
+            state.writer = Some(writer);
+            state.start_max = None;
+        })?;
         share.stored(change).await
     }
 
-    /// Whether the progress is that of a reset for which no leader has answered, and this log can add to its lineage.
-    fn can_complete(&self, share: &Share, progress: &Progress) -> Result<bool, ShareError> {
+    /// Whether the progress comes from a reset that no leader answered, and so names only one leader epoch, while this
+    /// log knows earlier ones.
+    fn can_complete_epoch_history(&self, share: &SharePartition, progress: &Progress) -> Result<bool, ShareError> {
         let replica = self.replicas.led(share.partition, None)?;
         let ([only], []) = (&progress.lineage[..], &progress.unfinished[..]) else { return Ok(false) };
-        Ok(lineage::of(&replica, progress.end_offset).iter().any(|it| it.leader_epoch < only.leader_epoch))
+        Ok(epoch_history::of(&replica, progress.end_offset).iter().any(|it| it.leader_epoch < only.leader_epoch))
     }
 }

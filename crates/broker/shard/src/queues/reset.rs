@@ -1,8 +1,9 @@
 //! Keeps a group from skipping the records that it has got between a reset and the leader's learning of it.
 //!
 //! Only a group without members can be reset or deleted, but a client that unsubscribes keeps its session. When it
-//! subscribes again, the outdated share serves it until a write is fenced or a periodic load shows the reset. None of
-//! those records is confirmed. If the new start is undecided, `latest` would by then lie beyond them.
+//! subscribes again, the outdated share-partition serves it until a write is fenced or a periodic load shows the
+//! reset. None of those records is confirmed. If the new start is undecided, `latest` would by then lie beyond
+//! them.
 //!
 //! *Invariants*: the start is then at most where the log ended when the old state epoch was last known to be valid.
 
@@ -11,35 +12,42 @@ use std::rc::Rc;
 use mesh::message::ShareError;
 
 use super::Queues;
-use super::share::Share;
+use super::share::SharePartition;
 
-/// Taken before a call to the coordinator. If the call confirms the state epoch, any reset is later.
+/// How far a group's deliveries and the readable log had come just before a call to the coordinator. If the call
+/// confirms the group's state epoch, any reset has happened after these offsets were noted.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Mark {
+pub(super) struct EndOffsets {
     pub(super) delivered_end_offset: i64,
     pub(super) readable_end_offset: i64,
 }
 
 impl Queues {
-    pub(super) fn mark(&self, share: &Share) -> Result<Mark, ShareError> {
-        let (state, replica) = (share.state.borrow(), self.replicas.led(share.partition, None)?);
-        let readable_end_offset = self.replicas.readable_end(&replica, state.isolation());
-        Ok(Mark { delivered_end_offset: state.queue.as_ref().map_or(0, |it| it.end_offset()), readable_end_offset })
+    pub(super) fn end_offsets(&self, share: &SharePartition) -> Result<EndOffsets, ShareError> {
+        let state = share.state.borrow();
+        let replica = self.replicas.led(share.partition, None)?;
+        let readable_end_offset = replica.readable_end(state.isolation());
+        Ok(EndOffsets {
+            delivered_end_offset: state.queue.as_ref().map_or(0, |it| it.end_offset()),
+            readable_end_offset,
+        })
     }
 
-    /// Ends a fenced share. If it has delivered new records since its mark, a successor stores the start at once,
-    /// because the consumer may never fetch again.
-    pub(super) fn on_fenced(self: &Rc<Self>, share: &Rc<Share>) {
-        let confirmed = share.confirmed.get();
+    /// Ends a share-partition whose group has been reset or deleted. If it has delivered new records since the
+    /// coordinator last confirmed it, a successor stores the group's start at once, because the consumer may never
+    /// fetch again.
+    pub(super) fn on_fenced(self: &Rc<Self>, share: &Rc<SharePartition>) {
+        let confirmed_ends = share.confirmed_ends.get();
         let is_listed =
             self.find(&share.group_id, share.partition).ok().flatten().is_some_and(|it| Rc::ptr_eq(&it, share));
-        let has_delivered = self.mark(share).is_ok_and(|now| now.delivered_end_offset > confirmed.delivered_end_offset);
+        let has_delivered =
+            self.end_offsets(share).is_ok_and(|now| now.delivered_end_offset > confirmed_ends.delivered_end_offset);
         self.end(share, ShareError::Fenced);
         if is_listed
             && has_delivered
             && let Ok(successor) = self.create(&share.group_id, share.partition)
         {
-            successor.state.borrow_mut().start_max = Some(confirmed.readable_end_offset);
+            successor.state.borrow_mut().start_max = Some(confirmed_ends.readable_end_offset);
             successor.joined.notify();
         }
     }

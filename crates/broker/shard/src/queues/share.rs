@@ -1,7 +1,7 @@
-//! The life of a share: its creation, what follows from each change, its memory and its end.
+//! The life of a share-partition: its creation, what follows from each change, its memory and its end.
 //!
 //! *Invariants*: the queue changes only in [`Queues::update`], which first checks the leadership, and afterwards wakes
-//! sessions and has the change stored. A share that has ended never changes again.
+//! sessions and has the change stored. A share-partition that has ended never changes again.
 //! *Why* each locked record is charged as a range of its own: acknowledgements split ranges, and cannot be refused.
 
 use std::cell::{Cell, RefCell};
@@ -18,66 +18,74 @@ use queues::{Holder, Line, Queue, Tally};
 use runtime::local::{Notify, Permit, Pulse};
 
 use super::Queues;
-use super::reset::Mark;
+use super::reset::EndOffsets;
 use super::stock::Stock;
-use super::store::Writer;
+use super::store::ProgressWriter;
 use crate::replicas::LocalReplica;
 
-/// With its task, and [`LOCKS_MIN`] locks.
+/// The memory that a share-partition is charged for itself, its task and [`LOCKS_MIN`] locks.
 const SHARE_BYTES: usize = 6 << 10;
 const SESSION_BYTES: usize = 192;
 const LOCK_BYTES: usize = 64;
-/// A share may have this many locks however full the budget is.
+/// A share-partition may lock this many records however full the memory budget is.
 const LOCKS_MIN: usize = 16;
 /// A session that has not fetched a partition for this long is forgotten there, but keeps its locks.
-const IDLE: Duration = Duration::from_secs(30);
+const SESSION_IDLE_MAX: Duration = Duration::from_secs(30);
 /// How long fetches get the error of a failed load, before one of them loads again.
 const FAILURE_KEPT: Duration = Duration::from_millis(250);
 
-pub(super) struct Share {
+/// One share group's state in one partition, for one leader epoch.
+pub(super) struct SharePartition {
     pub(super) group_id: Arc<str>,
     pub(super) partition: PartitionId,
     pub(super) leader_epoch: LeaderEpoch,
-    pub(super) state: RefCell<State>,
-    /// Beats after each attempt to store, and at the end.
+    pub(super) state: RefCell<SharePartitionState>,
+    /// Signals the end of each attempt to store the progress, and the end of the share-partition.
     pub(super) written: Pulse,
+    /// Notified when a new session has joined, so that the progress is loaded or checked for it.
     pub(super) joined: Notify,
-    /// That of the last call that has confirmed the state epoch.
-    pub(super) confirmed: Cell<Mark>,
-    /// Wakes the task that keeps the time.
+    /// The offsets from just before the last call in which the coordinator confirmed that the group was not reset.
+    pub(super) confirmed_ends: Cell<EndOffsets>,
+    /// Wakes the task that runs the share-partition's timers.
     moved: Rc<Notify>,
+    /// Why the share-partition has ended, once it has.
     ended: Cell<Option<ShareError>>,
 }
 
-pub(super) struct State {
-    /// `None` while the progress is loaded, as is `writer`.
+/// The part of a share-partition that fetches and acknowledgements change.
+pub(super) struct SharePartitionState {
+    /// The locks and delivery counts. This and `writer` are `None` until the progress has been loaded.
     pub(super) queue: Option<Queue>,
-    pub(super) writer: Option<Writer>,
+    pub(super) writer: Option<ProgressWriter>,
+    /// The sessions that fetch from the partition, in the order in which they get records.
     pub(super) line: Line<Rc<Notify>>,
+    /// The batches of the last read, kept for the next fetches.
     pub(super) stock: Option<Rc<Stock>>,
-    /// Bounds an undecided start, so that `latest` skips nothing that arrives during the load. Until then it also keeps
-    /// the share, because the first session may not stay that long.
+    /// The log's end when the share-partition was created. A group without a stored start begins no later than here, so
+    /// that `latest` skips no record that arrives during the load. While this is set, the share-partition stays even
+    /// without sessions, because its first session may leave before the load ends.
     pub(super) start_max: Option<i64>,
     pub(super) config: ShareConfig,
-    /// That of the image from which `config` comes.
+    /// The version of the metadata from which `config` was read.
     image_version: u64,
     /// The number of offsets that could be locked now.
     pub(super) available: usize,
-    /// As counted in the shard's metric.
+    /// The number of locked records that the shard's metric has counted for this share-partition.
     locked: usize,
+    /// When the share-partition's timer fires next.
     timer: Monotonic,
     memory: Permit,
 }
 
-impl Share {
-    /// Waits until the change with this number is stored, or the share has ended.
+impl SharePartition {
+    /// Waits until the queue's change with this number is stored, or the share-partition has ended.
     pub(super) async fn stored(&self, change: u64) -> Result<(), ShareError> {
         let outcome = || if self.state.borrow().stored() >= change { Some(Ok(())) } else { self.ended.get().map(Err) };
         self.written.until(outcome).await
     }
 }
 
-impl State {
+impl SharePartitionState {
     pub(super) fn changes(&self) -> u64 {
         self.queue.as_ref().map_or(0, Queue::changes)
     }
@@ -91,7 +99,7 @@ impl State {
     }
 
     fn stored(&self) -> u64 {
-        self.writer.as_ref().map_or(0, Writer::stored)
+        self.writer.as_ref().map_or(0, ProgressWriter::stored)
     }
 
     fn is_unused(&self) -> bool {
@@ -100,25 +108,28 @@ impl State {
 
     fn next_due(&self) -> Option<Monotonic> {
         let expiry = self.queue.as_ref().and_then(Queue::next_expiry);
-        [expiry, self.line.next_call(), self.writer.as_ref().and_then(Writer::retry_at)].into_iter().flatten().min()
+        [expiry, self.line.next_call(), self.writer.as_ref().and_then(ProgressWriter::retry_at)]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
 impl Queues {
-    /// The share of the current leader epoch.
-    pub(super) fn find(&self, group_id: &str, id: PartitionId) -> Result<Option<Rc<Share>>, ShareError> {
+    /// Returns the group's share-partition for the current leader epoch, if there is one.
+    pub(super) fn find(&self, group_id: &str, id: PartitionId) -> Result<Option<Rc<SharePartition>>, ShareError> {
         let leader_epoch = self.replicas.led(id, None)?.role.leader_epoch();
         let share = self.groups.borrow().get(group_id).and_then(|shares| shares.get(&id).cloned());
         Ok(share.filter(|share| share.leader_epoch == leader_epoch))
     }
 
-    /// Notes a session's fetch in a share, which it creates if necessary.
+    /// Notes a session's fetch in the group's share-partition, which is created if necessary.
     pub(super) fn join(
         self: &Rc<Self>,
         session: &ShareSession,
         id: PartitionId,
         records_max: Option<usize>,
-    ) -> Result<Rc<Share>, ShareError> {
+    ) -> Result<Rc<SharePartition>, ShareError> {
         let share = self.find(&session.group_id, id)?.map_or_else(|| self.create(&session.group_id, id), Ok)?;
         share.ended.get().map_or(Ok(()), Err)?;
         let state = &mut *share.state.borrow_mut();
@@ -131,20 +142,21 @@ impl Queues {
         Ok(share.clone())
     }
 
-    /// Brings the share up to date, changes it, and does what follows from both.
+    /// Applies `change` to a share-partition whose leadership still holds. Expired locks are released first. Afterwards
+    /// this wakes the sessions that can get records, and has the changes stored.
     pub(super) fn update<T>(
         self: &Rc<Self>,
-        share: &Rc<Share>,
-        change: impl FnOnce(&mut State) -> T,
+        share: &Rc<SharePartition>,
+        change: impl FnOnce(&mut SharePartitionState) -> T,
     ) -> Result<T, ShareError> {
         share.ended.get().map_or(Ok(()), Err)?;
-        let table = self.replicas.table();
-        let leads = |it: &&LocalReplica| it.role.serves() && it.role.leader_epoch() == share.leader_epoch;
-        let Some(replica) = table.get(share.partition).filter(leads) else {
+        let replica = self.replicas.serving(share.partition);
+        let Some(replica) = replica.as_deref().filter(|it| it.role.leader_epoch() == share.leader_epoch) else {
             self.end(share, FetchError::NotLeader.into());
             return Err(FetchError::NotLeader.into());
         };
-        let (now, state) = (self.cx.rt.now(), &mut *share.state.borrow_mut());
+        let now = self.cx.rt.now();
+        let state = &mut *share.state.borrow_mut();
         self.advance(now, share, state, replica);
         self.call_sessions(now, state, replica);
         let outcome = change(state);
@@ -157,8 +169,9 @@ impl Queues {
         Ok(outcome)
     }
 
-    /// Ends the locks, and answers all that wait. The next fetch creates a new share, unless this one has failed to load.
-    pub(super) fn end(&self, share: &Rc<Share>, why: ShareError) {
+    /// Ends a share-partition: drops its locks, and answers all calls that wait for it. The next fetch creates a new
+    /// one. After a failed load, fetches first get the error for a moment.
+    pub(super) fn end(&self, share: &Rc<SharePartition>, why: ShareError) {
         share.ended.set(share.ended.get().or(Some(why)));
         let state = &mut *share.state.borrow_mut();
         if state.queue.take().is_some() {
@@ -174,12 +187,13 @@ impl Queues {
         self: &Rc<Self>,
         group_id: &Arc<str>,
         partition: PartitionId,
-    ) -> Result<Rc<Share>, ShareError> {
-        let (image, replica) = (self.cx.image(), self.replicas.led(partition, None)?);
+    ) -> Result<Rc<SharePartition>, ShareError> {
+        let image = self.cx.image();
+        let replica = self.replicas.led(partition, None)?;
         let config = self.cx.config.broker.share_config(image.group_configs(group_id));
         // The high watermark of a new leader may lag.
         let end_offset = replica.role.offsets().log_end().0;
-        let state = State {
+        let state = SharePartitionState {
             queue: None,
             writer: None,
             line: Line::default(),
@@ -196,14 +210,14 @@ impl Queues {
             timer: Monotonic(0),
             memory: self.take_memory(share_bytes(group_id))?,
         };
-        let share = Rc::new(Share {
+        let share = Rc::new(SharePartition {
             group_id: group_id.clone(),
             partition,
             leader_epoch: replica.role.leader_epoch(),
             state: RefCell::new(state),
             written: Pulse::default(),
             joined: Notify::default(),
-            confirmed: Cell::default(),
+            confirmed_ends: Cell::default(),
             moved: Rc::default(),
             ended: Cell::new(None),
         });
@@ -213,7 +227,7 @@ impl Queues {
         Ok(share)
     }
 
-    async fn run(self: Rc<Self>, share: Rc<Share>) {
+    async fn run(self: Rc<Self>, share: Rc<SharePartition>) {
         let work = or(self.keep_time(&share), self.admit_sessions(&share));
         let outcome = self.replicas.watching(share.partition, share.moved.clone(), work).await;
         self.end(&share, outcome.err().unwrap_or(ShareError::NotHeld));
@@ -225,26 +239,26 @@ impl Queues {
         self.cx.metrics.queue_memory.set_size(self.memory.used());
     }
 
-    /// Returns when the share is unused, or has ended.
-    async fn keep_time(self: &Rc<Self>, share: &Rc<Share>) -> Result<(), ShareError> {
+    /// Runs the timers of a share-partition. Returns when it is unused, or has ended.
+    async fn keep_time(self: &Rc<Self>, share: &Rc<SharePartition>) -> Result<(), ShareError> {
         let created = self.cx.rt.now();
         loop {
             let now = self.cx.rt.now();
             self.update(share, |state| {
-                state.line.forget_idle(now.before(IDLE));
-                // Without a session, the share does not wait for its coordinator for ever.
-                state.start_max.take_if(|_| state.line.sessions() == 0 && now.since(created) >= IDLE);
+                state.line.forget_idle(now.before(SESSION_IDLE_MAX));
+                // A share-partition without sessions stops waiting for its coordinator after a while.
+                state.start_max.take_if(|_| state.line.sessions() == 0 && now.since(created) >= SESSION_IDLE_MAX);
             })?;
             if share.state.borrow().is_unused() {
                 return Ok(());
             }
-            let timer = share.state.borrow().next_due().into_iter().fold(now.after(IDLE), Monotonic::min);
+            let timer = share.state.borrow().next_due().into_iter().fold(now.after(SESSION_IDLE_MAX), Monotonic::min);
             share.state.borrow_mut().timer = timer;
             or(share.moved.notified(), self.cx.rt.sleep_until(timer)).await;
         }
     }
 
-    fn remove(&self, share: &Rc<Share>) {
+    fn remove(&self, share: &Rc<SharePartition>) {
         let groups = &mut *self.groups.borrow_mut();
         let Some(shares) = groups.get_mut(&share.group_id) else { return };
         if shares.get(&share.partition).is_some_and(|listed| Rc::ptr_eq(listed, share)) {
@@ -255,7 +269,8 @@ impl Queues {
         }
     }
 
-    fn advance(&self, now: Monotonic, share: &Share, state: &mut State, replica: &LocalReplica) {
+    /// Brings the queue up to date with the time, the log start and the group's config.
+    fn advance(&self, now: Monotonic, share: &SharePartition, state: &mut SharePartitionState, replica: &LocalReplica) {
         let image = self.cx.view.borrow_image();
         if std::mem::replace(&mut state.image_version, image.version()) != image.version() {
             state.config = self.cx.config.broker.share_config(image.group_configs(&share.group_id));
@@ -265,20 +280,22 @@ impl Queues {
         queue.advance(now, replica.start_offset(), ShareConfig { locks_max, ..state.config });
     }
 
-    fn call_sessions(&self, now: Monotonic, state: &mut State, replica: &LocalReplica) {
+    /// Counts the records that could be locked now, and wakes the waiting sessions that get them.
+    fn call_sessions(&self, now: Monotonic, state: &mut SharePartitionState, replica: &LocalReplica) {
         let is_loading =
             |offset| replica.is_only_in_store(offset) && self.replicas.remote.is_pending(replica.id, offset);
         let queue = state.queue.as_ref().filter(|queue| !queue.next_offset().is_some_and(is_loading));
-        let available = queue.map_or(0, |it| it.available(self.replicas.readable_end(replica, state.isolation())));
-        // The last quarter of the budget is for new shares and sessions.
+        let available = queue.map_or(0, |it| it.available(replica.readable_end(state.isolation())));
+        // Locks leave the last quarter of the budget to new share-partitions and sessions.
         let affordable = self.memory.left().saturating_sub(self.memory.total() / 4) / LOCK_BYTES;
         state.available = available.min(affordable.max(LOCKS_MIN.saturating_sub(state.locked)));
         state.line.call(now, state.available, state.config.locks_max, |waker| waker.notify());
     }
 
-    /// Updates the memory and the metrics.
-    fn account(&self, share: &Share, state: &mut State) {
-        let (metrics, queue) = (&self.cx.metrics, state.queue.as_ref());
+    /// Updates the share-partition's charge in the memory budget, and the metrics of its locks and outcomes.
+    fn account(&self, share: &SharePartition, state: &mut SharePartitionState) {
+        let metrics = &self.cx.metrics;
+        let queue = state.queue.as_ref();
         state.stock.take_if(|stock| queue.is_none_or(|queue| !stock.offsets.contains(&queue.end_offset())));
         state.memory.resize(
             share_bytes(&share.group_id)
@@ -335,11 +352,12 @@ pub(super) fn isolation(reads_committed: bool) -> Isolation {
     if reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
 }
 
+/// The memory for this many ranges of unfinished offsets, beyond those that [`SHARE_BYTES`] covers.
 pub(super) fn ranges_bytes(ranges: usize) -> usize {
     ranges.saturating_sub(LOCKS_MIN) * LOCK_BYTES
 }
 
-/// Calls to the coordinator copy the id.
+/// The fixed memory of a share-partition. The group's id counts three times, because calls to the coordinator copy it.
 fn share_bytes(group_id: &str) -> usize {
     SHARE_BYTES + 3 * group_id.len()
 }

@@ -1,8 +1,10 @@
-//! Finds where a group begins in a log.
+//! Finds the offset at which a share group begins in a log.
 //!
-//! The coordinator asks before it assigns a new partition, and for a reset. The answer needs no share, so a full budget
-//! does not delay it. A share chooses the start only if it loads an undecided one, as under `earliest`.
-//! A search by time may need the remote store. One that outlasts its call goes on, and a later heartbeat gets the answer.
+//! The group's coordinator asks before it assigns a new partition, and for a reset. The answer needs no
+//! share-partition, so a full memory budget does not delay it. A share-partition chooses the start itself only if the
+//! coordinator has stored none, as under `earliest`.
+//! A search by time may need the remote store. A search that outlasts its call goes on, and a later heartbeat gets the
+//! answer.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,23 +16,25 @@ use mesh::message::{ListOffsetsError, ListOffsetsPart, OffsetQuery, ShareError};
 use model::share::{FindStarts, FirstOffset, Progress, Start, StartQuery, Starts};
 use model::{Monotonic, PartitionId};
 
-use super::share::{Share, isolation};
-use super::{BACKOFF, Queues, lineage};
+use super::share::{SharePartition, isolation};
+use super::{BACKOFF, Queues, epoch_history};
 use crate::calls::STARTS_WAIT;
 
 const SLOW_SEARCHES_MAX: usize = 64;
 /// For how long the answer of a slow search waits for the next heartbeat.
 const ANSWER_KEPT: Duration = Duration::from_secs(60);
 
-type Search = Shared<LocalBoxFuture<'static, Option<Start>>>;
+type StartSearch = Shared<LocalBoxFuture<'static, Option<Start>>>;
 
-/// A search that has outlasted its call.
+/// A search by time for a group's start that goes on after its call has timed out.
 pub(super) struct SlowSearch {
     question: (PartitionId, StartQuery),
-    search: Search,
+    search: StartSearch,
 }
 
 impl Queues {
+    /// Finds where a share group starts in each of the partitions. A partition is left out if this shard does not lead
+    /// it, or cannot tell yet.
     pub(crate) async fn find_starts(self: &Rc<Self>, FindStarts(parts): FindStarts) -> Starts {
         let until = self.cx.rt.now().after(STARTS_WAIT / 2);
         let mut starts = Starts::new();
@@ -45,6 +49,7 @@ impl Queues {
         starts
     }
 
+    /// Finds a start by time, or joins the running search for it. Returns `None` if there is no answer by `until`.
     async fn search(self: &Rc<Self>, id: PartitionId, query: StartQuery, until: Monotonic) -> Option<Start> {
         let question = (id, query);
         let begun = self.slow_searches.borrow().iter().find(|it| it.question == question).map(|it| it.search.clone());
@@ -61,7 +66,8 @@ impl Queues {
         answer?
     }
 
-    async fn finish_search(self: Rc<Self>, search: Search) {
+    /// Completes a slow search, and keeps its answer for a later call.
+    async fn finish_search(self: Rc<Self>, search: StartSearch) {
         if search.clone().await.is_some() {
             self.cx.rt.sleep(ANSWER_KEPT).await;
         }
@@ -77,13 +83,14 @@ impl Queues {
             }
         };
         let replica = self.replicas.led(id, Some(leader_epoch)).ok()?;
-        Some(Start::Found(Progress { lineage: lineage::of(&replica, offset), ..Progress::starting_at(offset) }))
+        Some(Start::Found(Progress { lineage: epoch_history::of(&replica, offset), ..Progress::starting_at(offset) }))
     }
 
-    pub(super) async fn choose_start(&self, share: &Share) -> Result<i64, ShareError> {
+    /// Chooses the start of a group for which the coordinator has stored none, by the group's config.
+    pub(super) async fn choose_start(&self, share: &SharePartition) -> Result<i64, ShareError> {
         let read_config = || self.cx.config.broker.share_config(self.cx.image().group_configs(&share.group_id));
         let mut backoff = BACKOFF;
-        // Only a config that is known to be current may skip records.
+        // Any start but `earliest` skips records, so first make sure that this shard has the group's current config.
         while read_config().first_offset != FirstOffset::Earliest && !self.cx.await_current().await {
             self.cx.rt.sleep(backoff.pause()).await;
         }

@@ -19,21 +19,25 @@ use runtime::local::Budget;
 use super::cut::KeptRecords;
 use crate::reads::Limit;
 
-/// A stock ends after the batch with which it has decompressed this much, and within one that has too many runs.
+/// A stock takes no further batch once this many bytes were decompressed to find the records of compacted batches.
 const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
+/// The most runs of consecutive offsets that a stock lists for compacted batches. The stock ends where it reaches this
+/// number, even within a batch.
 const RUNS_MAX: usize = 8_192;
 
+/// The batches of one read from the log, from which several fetches of a share group are served.
 pub(super) struct Stock {
     pub(super) offsets: Range<i64>,
     pub(super) isolation: Isolation,
-    /// The offsets of the batches that have records for consumers. A compacted batch has an entry for each run.
+    /// The offsets of the batches that have records for consumers. A compacted batch has an entry for each run of
+    /// consecutive offsets.
     pub(super) batches: Vec<Range<i64>>,
-    /// Where each of these is in `bytes`.
+    /// For each entry of `batches`, where its batch is in `bytes`.
     positions: Vec<Range<usize>>,
     pub(super) bytes: Bytes,
-    /// From the latest compressed batch that was cut.
+    /// Decompressed records of the latest batch that was cut down to a fetch's records, kept for the next fetches.
     pub(super) unpacked: RefCell<Option<KeptRecords>>,
-    /// The position of a batch that has proved too large to cut.
+    /// The position in `bytes` of a batch that is too large to decompress, and so is sent whole.
     pub(super) uncut_position: Cell<Option<usize>>,
     pub(super) held_bytes: usize,
 }
@@ -47,7 +51,8 @@ pub(super) struct Portion {
 }
 
 impl Stock {
-    /// Takes one of `decoders` if it finds a compacted batch, and awaits `pause` while it reads that.
+    /// Lists the offsets in `fetched` that have records for consumers. To look into a compacted batch, this acquires
+    /// one of `decoders`, and awaits `pause` between pieces of the batch.
     pub(super) async fn new(
         offset: i64,
         isolation: Isolation,
@@ -55,10 +60,15 @@ impl Stock {
         decoders: &Budget,
         pause: impl AsyncFn(),
     ) -> Stock {
-        let (mut batches, mut positions, mut position) = (Vec::<Range<i64>>::new(), Vec::new(), 0);
-        let (mut aborts, mut aborting) = (fetched.aborted.iter().peekable(), BTreeSet::new());
-        let (bytes, mut decompressed_bytes) = (fetched.records.joined(), 0);
-        let (mut decoder, mut runs_left) = (None, RUNS_MAX);
+        let mut batches = Vec::<Range<i64>>::new();
+        let mut positions = Vec::new();
+        let mut position = 0;
+        let mut aborts = fetched.aborted.iter().peekable();
+        let mut aborting = BTreeSet::new();
+        let bytes = fetched.records.joined();
+        let mut decompressed_bytes = 0;
+        let mut decoder = None;
+        let mut runs_left = RUNS_MAX;
         let mut offsets = offset..fetched.next_offset.min(fetched.end_offset(isolation));
         for header in fetched.records.headers() {
             if decompressed_bytes >= DECOMPRESSED_BYTES_MAX {
@@ -72,14 +82,15 @@ impl Stock {
             if header.is_control() {
                 aborting.remove(&header.producer_id.0);
             } else if header.record_count > 0 && !is_aborted {
-                let (whole, place) = (header.base_offset..header.end_offset(), position..position + header.batch_bytes);
+                let whole = header.base_offset..header.end_offset();
+                let place = position..position + header.batch_bytes;
                 let mut runs = None;
                 if i64::from(header.record_count) < whole.end - whole.start {
                     let (decoder, _) = match &mut decoder {
                         Some(taken) => taken,
                         none => none.insert((Decoder::default(), decoders.acquire(1).await)),
                     };
-                    // Boxed to keep the task of each fetch small.
+                    // The search is boxed, so that the task of each fetch stays small.
                     let mut search = RecordRuns::new(&bytes[place.clone()], offset, runs_left, decoder).map(Box::new);
                     while let Some(piece_bytes) = search.as_deref_mut().and_then(RecordRuns::read_piece) {
                         decompressed_bytes += piece_bytes;
@@ -125,7 +136,7 @@ impl Stock {
         Ok(offset..self.batches.get(index + fitting).map_or(self.offsets.end, |next| next.start))
     }
 
-    /// Divides the offsets of `deliveries` from `from_offset` on by their batches.
+    /// Groups the offsets of `deliveries`, from `from_offset` on, by the batches that have them.
     pub(super) fn portions(&self, deliveries: &[Delivery], from_offset: i64) -> Vec<Portion> {
         let mut portions = Vec::<Portion>::new();
         for Delivery { offsets, .. } in deliveries.iter().filter(|it| it.offsets.end > from_offset) {
@@ -172,7 +183,9 @@ mod tests {
             }
             out.push(rest as u8);
         };
-        let (mut records, mut batch, end) = (Vec::new(), Vec::new(), 2 * i64::from(count));
+        let mut records = Vec::new();
+        let mut batch = Vec::new();
+        let end = 2 * i64::from(count);
         for index in 0..count as usize {
             let mut fields = Vec::new();
             [0, 0, 2 * index, 0, value.len()].into_iter().for_each(|number| varint(&mut fields, number));
@@ -196,7 +209,8 @@ mod tests {
 
     #[test]
     fn a_batch_with_too_many_runs_is_continued_by_the_next_stock() {
-        let (fetched, cut) = (compacted(RUNS_MAX as i32 + 2, b""), 2 * RUNS_MAX as i64 - 1);
+        let fetched = compacted(RUNS_MAX as i32 + 2, b"");
+        let cut = 2 * RUNS_MAX as i64 - 1;
         let [first, next] = [0, cut].map(|offset| stock(offset, Isolation::ReadUncommitted, &fetched));
         assert_eq!((first.offsets, first.batches.len()), (0..cut, RUNS_MAX));
         assert_eq!((next.offsets, next.batches), (cut..cut + 5, vec![cut + 1..cut + 2, cut + 3..cut + 4]));

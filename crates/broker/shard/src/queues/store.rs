@@ -1,8 +1,9 @@
-//! Stores the progress of shares with their coordinators.
+//! Stores the progress of share-partitions with their coordinators.
 //!
 //! *Invariants*: a shard has one call in flight for each partition of `__consumer_offsets`. A write has all changes of
-//! its share so far, so a failed one is just followed by the next, and nothing is rolled back.
-//! *Why* each share pauses by itself after a failure: a coordinator may keep refusing one group, and serve the others.
+//! its share-partition so far, so a failed write is just followed by the next, and nothing is rolled back.
+//! *Why* each share-partition pauses by itself after a failure: a coordinator may keep refusing one group, and serve
+//! the others.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -12,14 +13,15 @@ use model::share::{ProgressError, StateEpoch, StoreProgress};
 use model::{Monotonic, PartitionId};
 use runtime::Backoff;
 
-use super::reset::Mark;
-use super::share::{Share, State};
-use super::{ATTEMPT_MAX, BACKOFF, Queues, lineage};
+use super::reset::EndOffsets;
+use super::share::{SharePartition, SharePartitionState};
+use super::{ATTEMPT_MAX, BACKOFF, Queues, epoch_history};
 
-/// A call takes no further writes once it has about this size.
+/// A call to a coordinator takes no further writes once it has about this size.
 const CALL_BYTES: usize = 128 << 10;
 
-pub(super) struct Writer {
+/// The state of a share-partition's writes of its progress to the group's coordinator.
+pub(super) struct ProgressWriter {
     coordinator: PartitionId,
     state_epoch: StateEpoch,
     stored: u64,
@@ -29,9 +31,9 @@ pub(super) struct Writer {
     retry_at: Option<Monotonic>,
 }
 
-impl Writer {
-    pub(super) fn new(coordinator: PartitionId, state_epoch: StateEpoch) -> Writer {
-        Writer { coordinator, state_epoch, stored: 0, is_busy: false, backoff: BACKOFF, retry_at: None }
+impl ProgressWriter {
+    pub(super) fn new(coordinator: PartitionId, state_epoch: StateEpoch) -> ProgressWriter {
+        ProgressWriter { coordinator, state_epoch, stored: 0, is_busy: false, backoff: BACKOFF, retry_at: None }
     }
 
     pub(super) fn state_epoch(&self) -> StateEpoch {
@@ -53,7 +55,7 @@ impl Writer {
     }
 }
 
-/// Why the share must end; `None`: another attempt may succeed.
+/// The error with which a coordinator's refusal ends a share-partition, or `None` if another attempt may succeed.
 pub(super) fn refusal(error: ProgressError) -> Option<ShareError> {
     match error {
         ProgressError::Unavailable => None,
@@ -63,10 +65,16 @@ pub(super) fn refusal(error: ProgressError) -> Option<ShareError> {
 }
 
 impl Queues {
-    pub(super) fn store_changes(self: &Rc<Self>, now: Monotonic, share: &Rc<Share>, state: &mut State) {
+    pub(super) fn store_changes(
+        self: &Rc<Self>,
+        now: Monotonic,
+        share: &Rc<SharePartition>,
+        state: &mut SharePartitionState,
+    ) {
         let changes = state.changes();
         let Some(writer) = state.writer.as_mut().filter(|it| it.is_ready(now) && it.stored < changes) else { return };
-        (writer.is_busy, writer.retry_at) = (true, None);
+        writer.is_busy = true;
+        writer.retry_at = None;
         let start = || {
             self.cx.rt.spawn(self.clone().write_to(writer.coordinator));
             VecDeque::new()
@@ -76,14 +84,18 @@ impl Queues {
 
     async fn write_to(self: Rc<Self>, coordinator: PartitionId) {
         loop {
-            let (mut shares, mut writes, mut bytes) = (Vec::new(), Vec::new(), 0);
+            let mut shares = Vec::new();
+            let mut writes = Vec::new();
+            let mut bytes = 0;
             while bytes < CALL_BYTES
                 && let Some(share) = self.unstored.borrow_mut().get_mut(&coordinator).and_then(VecDeque::pop_front)
             {
-                let (Some((write, change)), Ok(mark)) = (self.plan_write(&share), self.mark(&share)) else { continue };
+                let (Some((write, change)), Ok(ends)) = (self.plan_write(&share), self.end_offsets(&share)) else {
+                    continue;
+                };
                 bytes += size_of_val(&write) + write.group_id.len() + size_of_val(&write.progress.unfinished[..]);
                 bytes += size_of_val(&write.progress.lineage[..]);
-                shares.push((share, change, mark));
+                shares.push((share, change, ends));
                 writes.push(write);
             }
             if writes.is_empty() {
@@ -91,32 +103,47 @@ impl Queues {
                 return;
             }
             let outcomes = self.calls.store_progress(writes, self.cx.rt.now().after(ATTEMPT_MAX)).await;
-            for ((share, change, mark), outcome) in shares.into_iter().zip(outcomes) {
-                self.on_written(&share, change, mark, outcome);
+            for ((share, change, ends), outcome) in shares.into_iter().zip(outcomes) {
+                self.on_written(&share, change, ends, outcome);
             }
         }
     }
 
-    /// Returns the write and the number of its last change, unless the share or its leadership has ended.
-    fn plan_write(&self, share: &Share) -> Option<(StoreProgress, u64)> {
-        let (partition, leader_epoch, state) = (share.partition, share.leader_epoch, share.state.borrow());
-        let (queue, writer) = (state.queue.as_ref()?, state.writer.as_ref()?);
+    /// Returns the write of a share-partition's progress and the number of the last change in it, unless the
+    /// share-partition or its leadership has ended.
+    fn plan_write(&self, share: &SharePartition) -> Option<(StoreProgress, u64)> {
+        let partition = share.partition;
+        let leader_epoch = share.leader_epoch;
+        let state = share.state.borrow();
+        let queue = state.queue.as_ref()?;
+        let writer = state.writer.as_ref()?;
         let replica = self.replicas.led(partition, Some(leader_epoch)).ok()?;
-        let progress = queue.progress(lineage::of(&replica, queue.end_offset()));
+        let progress = queue.progress(epoch_history::of(&replica, queue.end_offset()));
         self.write_number.update(|number| number + 1);
-        let (group_id, state_epoch, number) = (share.group_id.to_string(), writer.state_epoch, self.write_number.get());
+        let group_id = share.group_id.to_string();
+        let state_epoch = writer.state_epoch;
+        let number = self.write_number.get();
         Some((StoreProgress { group_id, partition, leader_epoch, state_epoch, number, progress }, queue.changes()))
     }
 
-    fn on_written(self: &Rc<Self>, share: &Rc<Share>, change: u64, mark: Mark, outcome: Result<(), ProgressError>) {
+    fn on_written(
+        self: &Rc<Self>,
+        share: &Rc<SharePartition>,
+        change: u64,
+        ends: EndOffsets,
+        outcome: Result<(), ProgressError>,
+    ) {
         if let Some(writer) = &mut share.state.borrow_mut().writer {
             writer.is_busy = false;
             match outcome {
-                Ok(()) => (writer.stored, writer.backoff) = (change, BACKOFF),
+                Ok(()) => {
+                    writer.stored = change;
+                    writer.backoff = BACKOFF;
+                }
                 Err(_) => writer.retry_at = Some(self.cx.rt.now().after(writer.backoff.pause())),
             }
         }
-        share.confirmed.update(|before| outcome.map_or(before, |()| mark));
+        share.confirmed_ends.update(|before| outcome.map_or(before, |()| ends));
         match outcome.err().and_then(refusal) {
             Some(ShareError::Fenced) => self.on_fenced(share),
             Some(refusal) => self.end(share, refusal),

@@ -16,14 +16,14 @@ use replication::Leader;
 use runtime::local::Notify;
 
 use super::Reads;
-use crate::replicas::{Readers, Table, Waiter};
+use crate::replicas::{FollowerReaders, OffsetWaiter, Table};
 
 /// How far the confirmation of one partition is.
 enum Proof {
     /// The follower waits for the answer to this question.
-    Asked(Rc<Readers>, u64),
+    Asked(Rc<FollowerReaders>, u64),
     /// The follower waits for its high watermark to reach this offset.
-    Told(Rc<Readers>, i64),
+    Told(Rc<FollowerReaders>, i64),
     /// The leader waits for a read index.
     Led,
     Ended(bool),
@@ -35,7 +35,7 @@ impl Reads {
         let deadline = self.cx.rt.now().after(limits::CONFIRMATION_MAX);
         let mut proofs: Vec<Proof> = ids.iter().map(|id| self.begin_proof(*id)).collect();
         let (changed, parked) = (Rc::new(Notify::default()), Vec::from_iter(proofs.iter().filter_map(Proof::readers)));
-        parked.iter().for_each(|readers| readers.park(Waiter::Task(changed.clone())));
+        parked.iter().for_each(|readers| readers.park(OffsetWaiter::Task(changed.clone())));
         let is_current = proofs.iter().any(|proof| matches!(proof, Proof::Led)) && self.cx.await_current().await;
         loop {
             let steps = ids.iter().zip(proofs);
@@ -46,7 +46,7 @@ impl Reads {
             }
             or(changed.notified(), self.cx.rt.sleep_until(deadline)).await;
         }
-        parked.iter().for_each(|readers| readers.unpark(&Waiter::Task(changed.clone())));
+        parked.iter().for_each(|readers| readers.unpark(&OffsetWaiter::Task(changed.clone())));
         proofs.iter().map(|proof| matches!(proof, Proof::Ended(true))).collect()
     }
 
@@ -55,7 +55,7 @@ impl Reads {
         if table.leader(id).is_some() {
             return Proof::Led;
         }
-        match table.following(id).filter(|following| self.replicas.serves_readers(id, following)) {
+        match table.following(id).filter(|following| following.serves_readers(id, &self.cx)) {
             Some(following) => Proof::Asked(following.readers(id), following.ask_leader(id)),
             None => Proof::Ended(false),
         }
@@ -88,7 +88,7 @@ impl Reads {
 }
 
 impl Proof {
-    fn readers(&self) -> Option<Rc<Readers>> {
+    fn readers(&self) -> Option<Rc<FollowerReaders>> {
         match self {
             Proof::Asked(readers, _) | Proof::Told(readers, _) => Some(readers.clone()),
             Proof::Led | Proof::Ended(_) => None,

@@ -1,7 +1,8 @@
-//! Reads new records for the fetch sessions that have reached the end of a log, as soon as they may be served.
+//! Reads new records for the fetch sessions that have reached the end of a log, as soon as the records may be served.
 //!
-//! *Invariants*: this never waits for a disk, a store or memory, because fetches wait for it. A delivery is what an
-//! ordinary read would return. Every other case ends the subscription, and is left to such a read.
+//! *Invariants*: a delivery never waits for a disk, a store or memory, because fetches wait for the delivery. It has
+//! what an ordinary read would return. If it cannot be made at once, the subscription ends, and the session falls back
+//! to an ordinary read.
 
 use futures_util::FutureExt;
 use mesh::feed::FeedSender;
@@ -10,12 +11,12 @@ use mesh::message::{FetchPart, Fetched, Isolation, Reader};
 use super::{Limit, Reads};
 
 impl Reads {
+    /// Sends new records to the subscribed fetch sessions, for as long as the shard lives.
     pub(crate) async fn deliver(self) {
-        let announced = &self.replicas.subscriptions.announced;
         loop {
-            announced.filled().await;
-            for subscriber in announced.take() {
-                self.replicas.report_changes(subscriber, |part, reader, feed| self.read_at_once(part, reader, feed));
+            for subscriber in self.subscriptions.next_announced().await {
+                self.subscriptions
+                    .report_changes(subscriber, |part, reader, feed| self.read_at_once(part, reader, feed));
                 if subscriber.0 != self.cx.id {
                     self.cx.metrics.cross_shard_call();
                 }
@@ -24,6 +25,7 @@ impl Reads {
         }
     }
 
+    /// Reads a partition to its end, if that needs no wait and the session's feed has room for the records.
     fn read_at_once(&self, part: FetchPart, reader: &Reader, feed: &FeedSender) -> Option<Fetched> {
         let bytes = self.bytes_in_memory(&part, reader.isolation).filter(|bytes| feed.has_room_for(*bytes))?;
         // The session applies the client's limits, which may have changed since the subscription began.
@@ -32,7 +34,8 @@ impl Reads {
         outcome.ok().filter(|fetched| fetched.is_at_end(reader.isolation))
     }
 
-    /// The size of the unread records, if all that a read needs is in memory.
+    /// The size of the records from the part's offset to the readable end, or `None` if reading them needs the disk or
+    /// the store.
     fn bytes_in_memory(&self, part: &FetchPart, isolation: Isolation) -> Option<usize> {
         let table = self.replicas.table();
         let replica = table.get(part.partition)?;
@@ -40,6 +43,6 @@ impl Reads {
             && part.last_fetched_epoch.is_none()
             && replica.log.holds_in_memory(part.offset)
             && (isolation == Isolation::ReadUncommitted || replica.log.aborts_plan(part.offset).is_none());
-        is_at_hand.then(|| replica.log.readable_bytes(part.offset, self.replicas.readable_end(replica, isolation)))
+        is_at_hand.then(|| replica.log.readable_bytes(part.offset, replica.readable_end(isolation)))
     }
 }

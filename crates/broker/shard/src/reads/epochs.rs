@@ -11,20 +11,23 @@ use super::tiered::History;
 use crate::remote::EpochSearch;
 use crate::replicas::LocalReplica;
 
+/// Where a leader epoch ends, or where that must be looked up.
 pub(super) enum EpochEnd {
-    /// See [`model::epochs::EpochCache::end_offset_for`].
+    /// The latest leader epoch up to the requested one, and its end offset, as
+    /// [`model::epochs::EpochCache::end_offset_for`] defines them.
     Known(Option<(LeaderEpoch, i64)>),
-    /// A log knows the leader epochs only from its local start on.
+    /// The remote store must be searched, because the local log knows the leader epochs only from its own start on.
     InStore(History),
 }
 
 /// How the records that a consumer has read compare with the partition's.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Comparison {
+pub(super) enum EpochComparison {
     Agrees,
-    /// With the last leader epoch that both may have, and its end offset.
+    /// The consumer has read records that the partition lacks. The fields are the last leader epoch that both may have,
+    /// and its end offset.
     Diverges(LeaderEpoch, i64),
-    /// The store's answer will wake the fetch.
+    /// A search in the remote store must tell. The end of the search wakes the fetch.
     AwaitsStore,
     StoreFailed,
 }
@@ -33,7 +36,8 @@ impl Reads {
     pub(super) fn locate_epoch_end(&self, replica: &LocalReplica, epoch: LeaderEpoch) -> EpochEnd {
         let epochs = replica.log.epochs();
         if self.cx.view.borrow_image().topic(replica.id.topic_id).is_some_and(|topic| topic.has_skipped(epoch)) {
-            // The consumer's position is from another log, so it has read nothing that is known to be in this one.
+            // The leader epoch is that of another topic, which had this name while this topic was deleted. So the
+            // consumer has read nothing that is known to be in this log.
             let start = replica.start_offset();
             return EpochEnd::Known(Some((epochs.epoch_at(start).unwrap_or(LeaderEpoch(0)), start)));
         }
@@ -44,7 +48,8 @@ impl Reads {
             Some((_, (last_epoch, _))) if last_epoch > epoch.0 => {
                 self.history(replica).map_or(EpochEnd::Known(local), EpochEnd::InStore)
             }
-            // The log cannot tell which leader epoch has preceded its first one.
+            // The local log cannot tell which leader epoch preceded its first one, but the metadata has the last
+            // uploaded epoch.
             Some(((_, end), (last_epoch, uploaded_end))) if end == uploaded_end => {
                 EpochEnd::Known(Some((LeaderEpoch(last_epoch), end)))
             }
@@ -52,25 +57,31 @@ impl Reads {
         }
     }
 
-    /// Starts a search in the store if only that can tell.
-    pub(super) fn compare_epochs(&self, replica: &LocalReplica, part: &FetchPart) -> Comparison {
-        let Some(last_fetched) = part.last_fetched_epoch else { return Comparison::Agrees };
+    /// Checks the leader epoch of the last record that a consumer has read against the replica's log. Starts a search
+    /// in the remote store if the local log cannot tell.
+    pub(super) fn compare_epochs(&self, replica: &LocalReplica, part: &FetchPart) -> EpochComparison {
+        let Some(last_fetched) = part.last_fetched_epoch else { return EpochComparison::Agrees };
         let (epoch, end) = match self.locate_epoch_end(replica, last_fetched) {
             EpochEnd::Known(Some(known)) => known,
             EpochEnd::InStore(history) if self.needs_search(replica, last_fetched, part.offset) => {
                 match history.poll_epoch_end(last_fetched) {
                     EpochSearch::Found(epoch, end) => (epoch, end.max(replica.start_offset())),
-                    EpochSearch::Pending => return Comparison::AwaitsStore,
-                    EpochSearch::Failed => return Comparison::StoreFailed,
+                    EpochSearch::Pending => return EpochComparison::AwaitsStore,
+                    EpochSearch::Failed => return EpochComparison::StoreFailed,
                 }
             }
-            EpochEnd::Known(None) | EpochEnd::InStore(_) => return Comparison::Agrees,
+            EpochEnd::Known(None) | EpochEnd::InStore(_) => return EpochComparison::Agrees,
         };
-        if epoch < last_fetched || end < part.offset { Comparison::Diverges(epoch, end) } else { Comparison::Agrees }
+        if epoch < last_fetched || end < part.offset {
+            EpochComparison::Diverges(epoch, end)
+        } else {
+            EpochComparison::Agrees
+        }
     }
 
-    /// The block that a fetch needs anyway usually shows that `epoch` reaches `offset`. Until that block has arrived,
-    /// the fetch gets no records, so the comparison can wait.
+    /// Whether the remote store must be searched to tell that `epoch` reaches `offset`. The block of records that the
+    /// fetch downloads anyway usually shows it. Until that block has arrived, the fetch gets no records, so the
+    /// comparison can wait.
     fn needs_search(&self, replica: &LocalReplica, epoch: LeaderEpoch, offset: i64) -> bool {
         if offset <= replica.start_offset() {
             return false;

@@ -11,9 +11,9 @@ use records::batch::ForConsumers;
 use storage::log::ReadError;
 
 use super::Reads;
-use super::epochs::Comparison;
+use super::epochs::EpochComparison;
 use super::range::Limit;
-use crate::replicas::{LocalReplica, Read, Role};
+use crate::replicas::{LocalReplica, PlannedRead, Role};
 
 const CONCURRENT_READS_MAX: usize = 16;
 
@@ -21,7 +21,7 @@ impl Reads {
     /// Reads the requested partitions, up to the byte limit of `call`, and renews their subscriptions.
     pub async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
         let outcomes = self.fetch_parts(&call).await;
-        self.replicas.subscribe(call, &outcomes);
+        self.subscriptions.subscribe(call, &outcomes);
         outcomes
     }
 
@@ -63,7 +63,8 @@ impl Reads {
             }
             match ForConsumers::of(std::mem::take(&mut fetched.records)) {
                 ForConsumers::OnlyOffsets(_) if fetched.has_more(reader.isolation) => {
-                    (part.offset, part.last_fetched_epoch) = (fetched.next_offset, None);
+                    part.offset = fetched.next_offset;
+                    part.last_fetched_epoch = None;
                 }
                 ForConsumers::Records(records) | ForConsumers::OnlyOffsets(records) => {
                     return Ok(Fetched { records, begins_in_tail, ..fetched });
@@ -84,7 +85,12 @@ impl Reads {
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
-    fn plan(&self, part: &FetchPart, limit: Limit, reader: &Reader) -> Result<(Fetched, Option<Read>), FetchError> {
+    fn plan(
+        &self,
+        part: &FetchPart,
+        limit: Limit,
+        reader: &Reader,
+    ) -> Result<(Fetched, Option<PlannedRead>), FetchError> {
         let from = reader.location.as_ref();
         let may_follow = from.is_some_and(|from| self.is_near(&from.rack));
         let replica = &mut *match self.replicas.readable(part.partition, part.current_leader_epoch, may_follow) {
@@ -95,10 +101,11 @@ impl Reads {
             }
             replica => replica?,
         };
-        let (mut empty, log_end) = (self.offsets_of(replica, part.offset), replica.role.offsets().log_end().0);
+        let mut empty = self.offsets_of(replica, part.offset);
+        let log_end = replica.role.offsets().log_end().0;
         let Fetched { log_start_offset, high_watermark, .. } = empty;
         let comparison = self.compare_epochs(replica, part);
-        let diverges = matches!(comparison, Comparison::Diverges(..));
+        let diverges = matches!(comparison, EpochComparison::Diverges(..));
         let is_in_store = replica.is_only_in_store(part.offset);
         // A follower may learn of a tier later than of the local start that it allows.
         let is_here = match &replica.tier {
@@ -107,7 +114,7 @@ impl Reads {
         };
         let preferred_replica = match &mut replica.role {
             Role::Leader(_) if part.is_in_doubt => return Err(FetchError::NotLeader),
-            Role::Leader(_) if comparison != Comparison::Agrees => None,
+            Role::Leader(_) if comparison != EpochComparison::Agrees => None,
             Role::Leader(_) if part.offset < log_start_offset || part.offset > log_end => {
                 return Err(FetchError::OffsetOutOfRange { log_start_offset, high_watermark });
             }
@@ -121,11 +128,15 @@ impl Reads {
         };
         match comparison {
             _ if preferred_replica.is_some() => return Ok((Fetched { preferred_replica, ..empty }, None)),
-            Comparison::Diverges(epoch, end) => return Ok((Fetched { diverging: Some((epoch, end)), ..empty }, None)),
-            Comparison::AwaitsStore => return Ok((Fetched { is_loading: true, ..empty }, None)),
-            Comparison::StoreFailed => return Ok((self.on_unread(Some(replica), empty, ReadError::Offline)?, None)),
-            Comparison::Agrees if part.offset > log_end => return Ok((empty, None)),
-            Comparison::Agrees => {}
+            EpochComparison::Diverges(epoch, end) => {
+                return Ok((Fetched { diverging: Some((epoch, end)), ..empty }, None));
+            }
+            EpochComparison::AwaitsStore => return Ok((Fetched { is_loading: true, ..empty }, None)),
+            EpochComparison::StoreFailed => {
+                return Ok((self.on_unread(Some(replica), empty, ReadError::Offline)?, None));
+            }
+            EpochComparison::Agrees if part.offset > log_end => return Ok((empty, None)),
+            EpochComparison::Agrees => {}
         }
         empty.begins_in_tail = replica.log.holds_in_memory(part.offset);
         match self.plan_range(replica, (part, limit, reader.isolation), &mut empty) {

@@ -22,11 +22,8 @@ impl Reads {
         let ends = |id: &PartitionId| {
             let replica = self.replicas.led(*id, None).ok()?;
             let (start, end) = (replica.start_offset(), replica.role.offsets().high_watermark().0);
-            let stable = replica
-                .log
-                .producers()
-                .transactions_start()
-                .map(|_| self.replicas.readable_end(&replica, Isolation::ReadCommitted));
+            let stable =
+                replica.log.producers().transactions_start().map(|_| replica.readable_end(Isolation::ReadCommitted));
             let Role::Leader(leading) = &replica.role else { return None };
             let serves_alone = !leading.streams.iter().any(|stream| stream.has_readers(*id));
             let sent_bytes = serves_alone.then(|| replica.metrics.counters.bytes_out.get());
@@ -66,7 +63,7 @@ impl Reads {
         }
         let (plan, aborted) = {
             let replica = &mut *self.replicas.led(id, None).ok()?;
-            let stable = self.replicas.readable_end(replica, Isolation::ReadCommitted);
+            let stable = replica.readable_end(Isolation::ReadCommitted);
             if !(replica.local_start_offset()..stable).contains(&from) {
                 return None;
             }

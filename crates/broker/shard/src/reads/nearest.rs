@@ -75,7 +75,7 @@ impl Reads {
     pub(super) fn follower_serves(&self, following: &Following, part: &FetchPart) -> bool {
         let (follower, offsets) = (&following.follower, following.follower.offsets());
         let end = offsets.log_end().0.max(follower.leader_high_watermark());
-        self.replicas.serves_readers(part.partition, following) && part.offset <= end && !part.is_in_doubt
+        following.serves_readers(part.partition, &self.cx) && part.offset <= end && !part.is_in_doubt
     }
 
     /// The leader to which a follower sends a consumer that it cannot serve.

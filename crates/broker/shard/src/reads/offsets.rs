@@ -58,7 +58,7 @@ impl Reads {
         let (plan, history, log_start, high_watermark) = {
             let replica = &mut *self.replicas.led(part.partition, part.current_leader_epoch)?;
             let (log_start, high) = (replica.start_offset(), replica.role.offsets().high_watermark().0);
-            let end = self.replicas.readable_end(replica, part.isolation);
+            let end = replica.readable_end(part.isolation);
             let uploaded_end = replica.tier.as_ref().filter(|tier| tier.stored.is_some()).map(|tier| tier.end_offset);
             let at = |offset: Option<i64>| Ok((offset.map(|offset| end_of(replica, offset)), None));
             let plan = match part.query {

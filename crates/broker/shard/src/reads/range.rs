@@ -11,7 +11,7 @@ use storage::log::ReadError;
 
 use super::Reads;
 use super::fetch::read_error;
-use crate::replicas::{LocalReplica, Read};
+use crate::replicas::{LocalReplica, PlannedRead};
 
 /// What is left of a call's limit.
 #[derive(Clone, Copy)]
@@ -39,7 +39,8 @@ impl Reads {
         if isolation == Isolation::ReadCommitted {
             self.replicas.load_aborts(partition, offset).await?;
         }
-        let (bytes_max, current_leader_epoch) = (limit.bytes, Some(leader_epoch));
+        let bytes_max = limit.bytes;
+        let current_leader_epoch = Some(leader_epoch);
         let part = FetchPart {
             partition,
             offset,
@@ -65,7 +66,7 @@ impl Reads {
     pub(super) fn offsets_of(&self, replica: &LocalReplica, offset: i64) -> Fetched {
         Fetched {
             high_watermark: replica.role.offsets().high_watermark().0,
-            last_stable_offset: self.replicas.readable_end(replica, Isolation::ReadCommitted),
+            last_stable_offset: replica.readable_end(Isolation::ReadCommitted),
             log_start_offset: replica.reported_start_offset(),
             ..Fetched::unknown(offset)
         }
@@ -77,7 +78,7 @@ impl Reads {
         replica: &mut LocalReplica,
         (part, limit, isolation): (&FetchPart, Limit, Isolation),
         fetched: &mut Fetched,
-    ) -> Result<Option<Read>, ReadError> {
+    ) -> Result<Option<PlannedRead>, ReadError> {
         if replica.is_only_in_store(part.offset) {
             *fetched = self.read_tiered(replica, (part, limit, isolation), fetched.clone())?;
             return Ok(None);
@@ -108,11 +109,12 @@ impl Reads {
     /// Adds the records of a planned read to `fetched`.
     pub(super) async fn execute(
         &self,
-        read: Read,
+        read: PlannedRead,
         (part, limit): (&FetchPart, Limit),
         fetched: &mut Fetched,
     ) -> Result<(), ReadError> {
-        let (is_backlog, dir) = (read.is_backlog(), read.dir.clone());
+        let is_backlog = read.is_backlog();
+        let dir = read.dir.clone();
         let done = match read.within(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset).execute_paced().await {
             Ok(done) => done,
             // The segment has left the disk meanwhile. The next fetch finds out whether the store has its records.
@@ -122,7 +124,8 @@ impl Reads {
                     dir.on_disk_unreadable();
                 }
                 if self.replicas.on_read_failed(part.partition, &error) {
-                    let (name, offset) = (self.cx.name_of(part.partition), part.offset);
+                    let name = self.cx.name_of(part.partition);
+                    let offset = part.offset;
                     tracing::error!("{name} cannot be read at offset {offset}; the consumer gets an error: {error}");
                 }
                 return Err(error);
@@ -137,8 +140,10 @@ impl Reads {
         fetched.aborted.retain(|aborted| aborted.first_offset < done.next_offset && !done.records.is_empty());
         fetched.aborted.shrink_to_fit();
         fetched.aborted.sort_unstable_by_key(|aborted| aborted.first_offset);
-        (fetched.records, fetched.next_offset) = (done.records, done.next_offset);
-        (fetched.is_backlog, fetched.withheld_bytes) = (is_backlog, done.withheld_bytes);
+        fetched.records = done.records;
+        fetched.next_offset = done.next_offset;
+        fetched.is_backlog = is_backlog;
+        fetched.withheld_bytes = done.withheld_bytes;
         Ok(())
     }
 }

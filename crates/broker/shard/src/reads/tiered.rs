@@ -107,7 +107,7 @@ impl Reads {
 impl History {
     /// Gets the block that holds `offset`, and wakes the fetches.
     async fn supply(self, offset: i64) {
-        let (Reads { cx, replicas }, key) = (&self.reads, (self.id, offset));
+        let (Reads { cx, replicas, .. }, key) = (&self.reads, (self.id, offset));
         let (wanted, reported_at) = (&replicas.remote.wanted, cx.rt.now().after(FAILURE_DELAY));
         let supplied = async {
             let place = self.locate(offset).await?;
@@ -217,7 +217,8 @@ impl History {
         self.reported(Box::pin(search).await)
     }
 
-    /// As [`History::epoch_end`], without waiting. The end of the search wakes the fetches.
+    /// Returns where a leader epoch ends in the store, if a search has found that. Otherwise starts the search, whose
+    /// end wakes the partition's fetches.
     pub(super) fn poll_epoch_end(self, epoch: LeaderEpoch) -> EpochSearch {
         self.reads.replicas.remote.epoch_ends.poll((self.id, epoch)).unwrap_or_else(|| {
             let rt = self.reads.cx.rt.clone();
@@ -226,8 +227,9 @@ impl History {
         })
     }
 
+    /// Searches the store for the end of a leader epoch, keeps the result for the waiting fetches, and wakes them.
     async fn supply_epoch_end(self, epoch: LeaderEpoch) {
-        let Reads { cx, replicas } = &self.reads;
+        let Reads { cx, replicas, .. } = &self.reads;
         let reported_at = cx.rt.now().after(FAILURE_DELAY);
         let found = self.epoch_end(epoch).await;
         if found.is_none() {
@@ -244,7 +246,7 @@ impl History {
     }
 
     fn reported<T>(&self, outcome: Result<T, TierError>) -> Option<T> {
-        let Reads { cx, replicas } = &self.reads;
+        let Reads { cx, replicas, .. } = &self.reads;
         let report = |error| {
             replicas.on_tier_error(self.id, &error);
             let text = format!("cannot read: {error}");

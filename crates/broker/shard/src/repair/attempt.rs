@@ -3,31 +3,22 @@
 //! *Invariants*: an attempt ends soon when its log is to be truncated or closed. A segment that cannot be repaired does
 //! not hold up the others.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
 use model::PartitionId;
-use runtime::local::Pass;
-use storage::log::{CompactError, LogFiles, Obstacle, Repair, RepairError, Sources, Standing};
+use storage::log::{CompactError, Obstacle, Repair, RepairError, Sources, Standing};
 
 use super::donor::Source;
 use super::{Case, POLL_INTERVAL, Repairs};
-use crate::log_dir::{Class, LogDir, Step};
+use crate::log_dir::{Class, Step};
+use crate::logs::HeldFiles;
 use crate::replicas::Missing;
 
 /// How long an attempt waits until a segment can be replaced. It may first have to be rolled, sealed and saved.
 const CLAIM_WAIT: Duration = Duration::from_secs(10);
 /// How often it checks that. Readers wait meanwhile.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The files of a log, which stay in place until this is dropped.
-struct Held {
-    files: LogFiles,
-    dir: Rc<LogDir>,
-    is_open: bool,
-    _at_work: Pass,
-}
 
 enum Failure {
     Missing(Missing),
@@ -42,9 +33,10 @@ impl Repairs {
             Some((path, _at_work)) => {
                 self.logs.files_of_closed(id).await.map(|(files, _)| files.suspects_from(&path)).unwrap_or_default()
             }
-            None => self.suspects(id),
+            None => self.logs.suspect_segments(id),
         };
-        let (mut missing, mut is_whole) = (Vec::new(), true);
+        let mut missing = Vec::new();
+        let mut is_whole = true;
         for base_offset in suspects {
             let Err(failure) = self.repair_segment(id, Repair::of(base_offset), case).await else { continue };
             is_whole = false;
@@ -85,7 +77,13 @@ impl Repairs {
         }
     }
 
-    async fn replace_next(&self, id: PartitionId, repair: &mut Repair, held: Held, case: &Case) -> Result<(), Failure> {
+    async fn replace_next(
+        &self,
+        id: PartitionId,
+        repair: &mut Repair,
+        held: HeldFiles,
+        case: &Case,
+    ) -> Result<(), Failure> {
         let is_wanted = || self.is_wanted(id, &held);
         let others = case.circumstances.others.iter();
         let mut donors: Vec<_> =
@@ -107,15 +105,15 @@ impl Repairs {
     }
 
     /// The files of a log, once the segment with this base offset can be replaced.
-    async fn hold(&self, id: PartitionId, base_offset: i64) -> Result<Held, Failure> {
-        if let Some((_, _at_work)) = self.replicas.closed_by_damage(id) {
+    async fn hold(&self, id: PartitionId, base_offset: i64) -> Result<HeldFiles, Failure> {
+        if let Some((_, at_work)) = self.replicas.closed_by_damage(id) {
             let (files, dir) =
                 self.logs.files_of_closed(id).await.map_err(|error| Failure::Other(error.to_string()))?;
-            return Ok(Held { files, dir, is_open: false, _at_work });
+            return Ok(HeldFiles::of_closed(files, dir, at_work));
         }
         let until = self.cx.rt.now().after(CLAIM_WAIT);
-        while self.cx.rt.now() < until && self.suspects(id).contains(&base_offset) && self.is_here(id) {
-            if let Some(held) = self.claim(id, base_offset) {
+        while self.cx.rt.now() < until && self.logs.suspect_segments(id).contains(&base_offset) && self.is_here(id) {
+            if let Some(held) = self.logs.claim_for_repair(id, base_offset) {
                 // The new segment lacks the records below the log start, so no restart may bring that back.
                 self.logs.write_checkpoint(&held.dir).await.map_err(|error| Failure::Other(error.to_string()))?;
                 return Ok(held);
@@ -126,28 +124,18 @@ impl Repairs {
         Err(Failure::Stopped)
     }
 
-    fn claim(&self, id: PartitionId, base_offset: i64) -> Option<Held> {
-        let table = &mut *self.replicas.table_mut();
-        let replica = table.get_mut(id).filter(|_| !self.replicas.states.is_truncating(id))?;
-        let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.rt.wall_ms()) else {
-            replica.dir.write_back_soon(id);
-            return None;
-        };
-        Some(Held { files, dir: replica.dir.clone(), is_open: true, _at_work: replica.at_work.enter() })
-    }
-
     /// Gives way to producers. Returns whether the repair goes on.
-    async fn pace(&self, id: PartitionId, held: &Held) -> bool {
+    async fn pace(&self, id: PartitionId, held: &HeldFiles) -> bool {
         held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
         self.is_wanted(id, held)
     }
 
-    fn is_wanted(&self, id: PartitionId, held: &Held) -> bool {
+    fn is_wanted(&self, id: PartitionId, held: &HeldFiles) -> bool {
         self.is_here(id) && !held.files.is_revoked()
     }
 }
 
-fn failure(error: RepairError, repair: &Repair, held: &Held) -> Failure {
+fn failure(error: RepairError, repair: &Repair, held: &HeldFiles) -> Failure {
     match error {
         RepairError::Missing { offsets, obstacle } => {
             Failure::Missing(Missing { offsets, risks_outcomes: repair.risks_outcomes(&obstacle), obstacle })

@@ -10,6 +10,7 @@ use storage::log::Excerpt;
 
 use super::Repairs;
 use crate::log_dir::{Class, Step};
+use crate::logs::HeldFiles;
 use crate::peer;
 
 impl Repairs {
@@ -19,27 +20,15 @@ impl Repairs {
     }
 
     async fn excerpt(&self, ExcerptRequest { partition: id, offsets }: ExcerptRequest) -> Result<Excerpt, String> {
-        let (files, dir, _at_work) = match self.replicas.closed_by_damage(id) {
+        let held = match self.replicas.closed_by_damage(id) {
             Some((_, at_work)) => {
                 let (files, dir) = self.logs.files_of_closed(id).await.map_err(|error| error.to_string())?;
-                (files, dir, at_work)
+                HeldFiles::of_closed(files, dir, at_work)
             }
-            None => {
-                let table = self.replicas.table();
-                let replica =
-                    table.get(id).filter(|_| !self.replicas.states.is_truncating(id)).ok_or("its log is not open")?;
-                let known = replica.log.offsets();
-                let start = offsets.start.max(known.log_start_offset);
-                let files = replica.log.files_at(start);
-                if files.is_empty() && start < known.log_end_offset {
-                    replica.dir.write_back_soon(id);
-                    return Err("it has yet to write the records to their segment".to_owned());
-                }
-                (files, replica.dir.clone(), replica.at_work.enter())
-            }
+            None => self.logs.hold_for_excerpt(id, offsets.start)?,
         };
-        dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
-        let excerpt = files.excerpt(offsets, limits::REPLICA_READ_BYTES).await;
+        held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
+        let excerpt = held.files.excerpt(offsets, limits::REPLICA_READ_BYTES).await;
         self.replicas.look_for_damage(id);
         excerpt.map_err(|error| error.to_string())
     }

@@ -11,41 +11,45 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use metadata::controller::FailedLog;
+use metadata::image::Image;
 use model::{LeaderEpoch, Monotonic, PartitionId};
 use runtime::local::{Gate, Notify, Pass};
 use storage::log::{Obstacle, ReadError};
 
-use super::{ReplicaState, Replicas};
+use super::Replicas;
 
-/// The least time between two hand-overs of a log. If all its replicas are damaged, each hands over in turn.
+/// The minimum time between two requests of a damaged log's leader to be replaced. Without a minimum, the leadership
+/// would circle rapidly if all replicas were damaged.
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The logs of a shard that need a repair, or may need one.
 #[derive(Default)]
-pub(crate) struct Damage {
+pub(crate) struct DamagedLogs {
     logs: RefCell<BTreeMap<PartitionId, DamagedLog>>,
-    /// Notified when a log is added.
+    /// Wakes the repair task. Notified when a log is added or removed.
     pub(crate) found: Notify,
 }
 
 #[derive(Default)]
 struct DamagedLog {
-    /// Held while the files of a log that is not open are in use.
+    /// Counts the tasks that use the files of this log while the log is not open.
     at_work: Gate,
+    /// The offsets that the last attempt at a repair could not get.
     missing: Vec<Missing>,
-    /// The leadership that was last to be handed over, and since when.
+    /// The leader epoch in which this log's leader last asked to be replaced, and the time of that request.
     hand_over: Option<(LeaderEpoch, Monotonic)>,
 }
 
-/// Offsets of one segment that the last attempt at a repair has not got.
+/// Offsets of one segment that the last attempt at a repair could not get from any source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Missing {
     pub(crate) offsets: Vec<Range<i64>>,
     pub(crate) obstacle: Obstacle,
-    /// Whether accepting their loss may change the outcome of a transaction.
+    /// Whether accepting the loss of these offsets may change the outcome of a transaction.
     pub(crate) risks_outcomes: bool,
 }
 
-impl Damage {
+impl DamagedLogs {
     pub(crate) fn ids(&self) -> Vec<PartitionId> {
         self.logs.borrow().keys().copied().collect()
     }
@@ -54,7 +58,7 @@ impl Damage {
         self.logs.borrow().contains_key(&id)
     }
 
-    /// Returns what was missing before.
+    /// Stores the offsets that a log's repair could not get, and returns those of the previous attempt.
     pub(crate) fn set_missing(&self, id: PartitionId, missing: Vec<Missing>) -> Vec<Missing> {
         let logs = &mut *self.logs.borrow_mut();
         logs.get_mut(&id).map(|log| std::mem::replace(&mut log.missing, missing)).unwrap_or_default()
@@ -70,29 +74,62 @@ impl Damage {
         self.found.notify();
     }
 
-    /// Forgets a log that is whole, or not on this shard any more. The future waits until its files are not in use.
+    /// Forgets a log that is repaired, or not on this shard any more. The returned future waits until no task uses the
+    /// log's files.
     pub(crate) fn forget(&self, id: PartitionId) -> impl Future<Output = ()> + use<> {
         let at_work = self.logs.borrow_mut().remove(&id).map(|log| log.at_work).unwrap_or_default();
         self.found.notify();
         async move { at_work.emptied().await }
     }
+
+    /// Returns a pass that keeps the files of a damaged log in place, or `None` if the log is not listed as damaged.
+    fn hold_files(&self, id: PartitionId) -> Option<Pass> {
+        Some(self.logs.borrow().get(&id)?.at_work.enter())
+    }
+
+    /// Notes that the leader of a damaged log wants to be replaced. Returns false, and notes nothing, if the log is not
+    /// listed as damaged or its last hand-over is too recent.
+    fn request_hand_over(&self, id: PartitionId, leader_epoch: LeaderEpoch, now: Monotonic) -> bool {
+        let logs = &mut *self.logs.borrow_mut();
+        let Some(log) = logs.get_mut(&id) else { return false };
+        let is_due = log.hand_over.is_none_or(|(_, since)| now.since(since) >= HAND_OVER_INTERVAL);
+        if is_due {
+            log.hand_over = Some((leader_epoch, now));
+        }
+        is_due
+    }
+
+    /// The damaged logs whose leaders have asked to be replaced, and for which another in-sync replica could take over.
+    pub(super) fn pending_hand_overs(&self, image: &Image) -> Vec<FailedLog> {
+        let logs = self.logs.borrow();
+        let pending = logs.iter().filter_map(|(id, log)| {
+            let (leader_epoch, _) = log.hand_over?;
+            let partition = image.partition(*id)?;
+            let is_lost = log.missing.iter().any(|missing| missing.obstacle == Obstacle::Lost);
+            let is_due = partition.leader_epoch == leader_epoch && partition.isr.len() > 1 && !is_lost;
+            is_due.then_some(FailedLog { partition: *id, leader_epoch })
+        });
+        pending.collect()
+    }
 }
 
 impl Replicas {
-    /// For a log that has failed to open: the file that recovery has named, and a pass that keeps the files in place.
+    /// If damage has kept a log from opening, returns the damaged file and a pass that keeps the log's files in place.
     pub(crate) fn closed_by_damage(&self, id: PartitionId) -> Option<(PathBuf, Pass)> {
-        let path = self.states.get(id, ReplicaState::closed_by)?;
-        Some((path, self.damage.logs.borrow().get(&id)?.at_work.enter()))
+        let path = self.states.damaged_file(id)?;
+        Some((path, self.damage.hold_files(id)?))
     }
 
-    /// A reader may have found damage in an open log.
+    /// Queues an open log for repair if it has suspect segments. Call this after a read that may have found damage.
     pub(crate) fn look_for_damage(&self, id: PartitionId) {
         if !self.damage.has(id) && self.table().get(id).is_some_and(|replica| !replica.log.suspects().is_empty()) {
             self.damage.add(id);
         }
     }
 
-    /// A read for a client or a follower has failed. Returns whether that is news: readers retry many times a second.
+    /// Handles a failed read for a client or a follower: queues a damaged log for repair, and has its leader replaced.
+    /// Returns false if the log was known to be damaged, so that callers log the error only once although readers retry
+    /// many times a second.
     pub(crate) fn on_read_failed(&self, id: PartitionId, error: &ReadError) -> bool {
         let is_known = self.damage.has(id);
         // The whole disk may be failing for a moment, and the writes of a repair would then take the log offline. A
@@ -101,26 +138,13 @@ impl Replicas {
             return !is_known;
         }
         self.look_for_damage(id);
-        let (now, logs) = (self.cx.rt.now(), &mut *self.damage.logs.borrow_mut());
-        if let (ReadError::Corrupt { .. }, Some(log), Some(leader)) =
-            (error, logs.get_mut(&id), self.table().leader(id))
-            && log.hand_over.is_none_or(|(_, since)| now.since(since) >= HAND_OVER_INTERVAL)
+        let now = self.cx.rt.now();
+        if matches!(error, ReadError::Corrupt { .. })
+            && let Some(leader) = self.table().leader(id)
+            && self.damage.request_hand_over(id, leader.leader_epoch(), now)
         {
-            log.hand_over = Some((leader.leader_epoch(), now));
-            self.failing.notify();
+            self.failures.wake_reporter();
         }
         !is_known
-    }
-
-    /// The damaged leaders that should be replaced, and can be.
-    pub(super) fn pending_hand_overs(&self) -> Vec<FailedLog> {
-        let (image, logs) = (self.cx.image(), self.damage.logs.borrow());
-        let pending = logs.iter().filter_map(|(id, log)| {
-            let ((leader_epoch, _), partition) = (log.hand_over?, image.partition(*id)?);
-            let is_lost = log.missing.iter().any(|missing| missing.obstacle == Obstacle::Lost);
-            let is_due = partition.leader_epoch == leader_epoch && partition.isr.len() > 1 && !is_lost;
-            is_due.then_some(FailedLog { partition: *id, leader_epoch })
-        });
-        pending.collect()
     }
 }

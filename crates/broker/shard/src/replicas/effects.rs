@@ -22,36 +22,36 @@ impl Replicas {
         let now = LazyCell::new(|| self.cx.rt.now());
         // Wake-ups go first: a client that gets an acknowledgement may fetch the record at once, on another core.
         for effect in effects.iter() {
-            if let Effect::Wake(ticket) = effect
-                && let Some(watch) = self.watches.borrow().get(ticket.0 as usize)
-            {
-                watch.wake();
+            if let Effect::Wake(ticket) = effect {
+                self.watches.wake(*ticket);
             }
         }
         for effect in effects.drain(..) {
             match effect {
                 Effect::Answer { ticket, outcome } => {
-                    self.finish_part_at(*now, ticket, outcome.map_err(ProduceError::from))
+                    self.produces.pending.finish_part_at(*now, ticket, outcome.map_err(ProduceError::from))
                 }
                 Effect::Wake(_) => {}
                 Effect::ProposeIsr(proposal) => self.proposals.push(*proposal),
                 Effect::ReportLost(replica) => {
-                    let (name, broker) = (self.cx.name_of(replica.partition), replica.replica.0);
+                    let name = self.cx.name_of(replica.partition);
+                    let broker = replica.replica.0;
                     tracing::error!(
                         "{name}: broker {broker} has lost acknowledged records, and cannot lead until it has fetched them again"
                     );
-                    self.on_lost(replica);
+                    self.failures.on_lost(replica);
                 }
                 Effect::BeginServing(id) => {
                     self.append_early(id);
                     self.leaderships_changed.notify();
                 }
                 Effect::StepDown(step) => {
-                    let (name, broker) = (self.cx.name_of(step.partition), step.successor.0);
+                    let name = self.cx.name_of(step.partition);
+                    let broker = step.successor.0;
                     tracing::info!(
                         "{name}: broker {broker} has records that this broker lacks, and leads in its place"
                     );
-                    self.on_step_down(step);
+                    self.failures.on_step_down(step);
                 }
             }
         }

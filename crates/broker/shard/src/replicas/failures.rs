@@ -10,63 +10,74 @@
 
 mod report;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use metadata::image::Image;
 use model::{LostReplica, PartitionId, StepDown};
+use runtime::local::Notify;
 
-use super::{ReplicaState, Replicas};
+use super::{Replicas, Table};
 use crate::log_dir::NotOpened;
+pub(crate) use report::FailureReporter;
 
-/// What the leaders on this shard have found out about other replicas.
+/// What the leaders on this shard have found out about other replicas, until the metadata shows the consequences.
 #[derive(Default)]
-pub(super) struct Failures {
-    /// Followers on other brokers that have lost records. They are listed here until the metadata reflects the loss.
-    lost: BTreeSet<LostReplica>,
+pub(super) struct FailuresToReport {
+    /// Followers on other brokers that have lost records.
+    lost: RefCell<BTreeSet<LostReplica>>,
     /// Leaders on this shard that wait for the controller to elect their successors.
-    stepping_down: BTreeSet<StepDown>,
+    stepping_down: RefCell<BTreeSet<StepDown>>,
+    /// Notified when the [`FailureReporter`] may have something new to report.
+    report_due: Notify,
+}
+
+impl FailuresToReport {
+    /// Makes the [`FailureReporter`] look for failures that the metadata does not show.
+    pub(super) fn wake_reporter(&self) {
+        self.report_due.notify();
+    }
+
+    /// Notes that a follower has lost acknowledged records.
+    pub(super) fn on_lost(&self, replica: LostReplica) {
+        self.lost.borrow_mut().insert(replica);
+        self.wake_reporter();
+    }
+
+    /// Notes that a leader on this shard steps down, because another replica has records that the leader lacks.
+    pub(super) fn on_step_down(&self, step: StepDown) {
+        self.stepping_down.borrow_mut().insert(step);
+        self.wake_reporter();
+    }
+
+    /// Returns the leaders that still wait for their successors, and forgets the others.
+    fn pending_step_downs(&self, image: &Image) -> Vec<StepDown> {
+        let steps = &mut *self.stepping_down.borrow_mut();
+        steps.retain(|step| image.partition(step.partition).is_some_and(|it| it.leader_epoch == step.leader_epoch));
+        steps.iter().copied().collect()
+    }
+
+    /// Returns the followers that could be elected although they lack acknowledged records, and forgets the others.
+    fn electable_without_records(&self, image: &Image, table: &Table) -> Vec<LostReplica> {
+        let all = &mut *self.lost.borrow_mut();
+        all.retain(|lost| {
+            let Some(partition) = image.partition(lost.partition) else { return false };
+            let Some(leader) = table.leader_in(lost.partition, lost.leader_epoch) else { return false };
+            let flushed_end = leader.replica_status().flushed_end(lost.replica);
+            let has_all = flushed_end.is_some_and(|end| end >= leader.offsets().high_watermark().0);
+            !has_all && (partition.isr.contains(&lost.replica) || partition.elr.contains(&lost.replica))
+        });
+        all.iter().copied().collect()
+    }
 }
 
 impl Replicas {
-    /// Whether the replica is on this shard but cannot be used: its log has failed, or could not be opened for lack of
-    /// space.
-    pub(super) fn is_down(&self, id: PartitionId) -> bool {
-        !self.states.get(id, ReplicaState::is_usable)
-    }
-
-    pub(crate) fn has_failed(&self, id: PartitionId) -> bool {
-        self.states.get(id, ReplicaState::has_failed)
-    }
-
-    /// The replicas that could not be opened for lack of space.
-    pub(crate) fn unopened(&self) -> Vec<PartitionId> {
-        self.states.that(ReplicaState::lacks_space)
-    }
-
-    /// The replica is open, and leads or follows.
-    pub(crate) fn on_open(&self, id: PartitionId) {
-        self.states.change(id, ReplicaState::on_open);
-    }
-
-    /// Forgets the failure of a replica that this shard does not hold any more.
-    pub(crate) fn forget_failure(&self, id: PartitionId) {
-        if self.has_failed(id) {
-            self.cx.metrics.logs_offline.add(-1);
-        }
-        self.states.change(id, ReplicaState::on_closed);
-    }
-
-    /// A log that had failed to open may be opened again.
-    pub(crate) fn on_log_repaired(&self, id: PartitionId) {
-        if self.states.change(id, ReplicaState::on_repaired) {
-            self.cx.metrics.logs_offline.add(-1);
-        }
-    }
-
-    /// The metadata may not show a failure or a repair.
+    /// Called when new metadata has arrived. Wakes the reporter if a log has failed or was repaired, because the
+    /// metadata may not show that yet.
     pub(crate) fn on_new_image(&self) {
-        if self.states.any(|state| state.has_failed() || state.is_repaired()) {
-            self.failing.notify();
+        if self.states.is_any_failed_or_repaired() {
+            self.failures.wake_reporter();
         }
     }
 
@@ -77,11 +88,11 @@ impl Replicas {
             NotOpened::Failed(reason) => self.on_log_failed(id, reason),
             NotOpened::Damaged { path, reason } => {
                 self.on_log_failed(id, reason);
-                self.states.change(id, |state| state.on_damaged(path));
+                self.states.on_damaged(id, path);
                 self.damage.add(id);
             }
             NotOpened::NoSpace => {
-                if self.states.change(id, ReplicaState::on_no_space) {
+                if self.states.on_no_space(id) {
                     let name = self.cx.name_of(id);
                     tracing::error!(target: "chronik::shard::assign", "{name} is offline until there is space: the disk is full");
                 }
@@ -89,10 +100,10 @@ impl Replicas {
         }
     }
 
-    /// A replica's log, open or not, has failed: clients that wait for the replica get an error, and the failure is
-    /// reported to the controller.
+    /// Takes a replica offline because its log, open or not, has failed. Clients that wait for the replica get an
+    /// error, and the failure is reported to the controller.
     pub(crate) fn on_log_failed(&self, id: PartitionId, reason: &dyn Display) {
-        if !self.states.change(id, ReplicaState::on_failed) {
+        if !self.states.on_failed(id) {
             return;
         }
         tracing::error!("{} is offline: {reason}", self.cx.name_of(id));
@@ -105,19 +116,7 @@ impl Replicas {
                 }
             }
         });
-        self.failing.notify();
+        self.failures.wake_reporter();
         self.leaderships_changed.notify();
-    }
-
-    /// A follower has lost records.
-    pub(super) fn on_lost(&self, replica: LostReplica) {
-        self.failures.borrow_mut().lost.insert(replica);
-        self.failing.notify();
-    }
-
-    /// A leader has found a replica with records that it lacks.
-    pub(super) fn on_step_down(&self, step: StepDown) {
-        self.failures.borrow_mut().stepping_down.insert(step);
-        self.failing.notify();
     }
 }

@@ -4,89 +4,177 @@
 //! shard's share: the cache gives way to what the others use.
 //! *Not here*: how a log keeps within them (`storage::log::LogBudgets`).
 
-use limits::ShardMemory;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use limits::{MemoryLeft, ShardMemory};
 use mesh::message::FetchError;
 use model::PartitionId;
 use model::log::LogLimits;
-use runtime::local::Budget;
-use storage::log::{LogBudgets, OPENING_BYTES, ReadError};
+use runtime::local::{Budget, Permit};
+use storage::log::{LogBudgets, OPENING_BYTES, ReadCache, ReadError};
 
-use super::{Replicas, Table};
+use super::tails::Tails;
+use super::{LocalReplica, Replicas, Table};
 use crate::context::Context;
 
-/// The kernel's memory for an open file, with its inode and name. It counts in a container.
+/// The kernel's memory for an open file, with its inode and name. This memory counts towards a container's limit.
 const OPEN_FILE_BYTES: usize = 2 << 10;
-/// Enough for all uploads of a shard, and for some dozen consumers that read ahead.
+/// The upper limit of a shard's memory for the remote store. It is enough for all uploads of the shard, and for some
+/// dozen consumers that read ahead.
 const TIER_BYTES_MAX: usize = 512 << 20;
 
+/// The memory that all logs of a shard share, and its limits.
 pub(crate) struct LogMemory {
-    pub(crate) budgets: LogBudgets,
-    pub(crate) open_files: usize,
-    /// For logs that are being opened, or that load abort entries.
-    pub(crate) recovery: Budget,
-    pub(super) tier_bytes: usize,
-    pub(super) tail_bytes: usize,
-    /// For all of these, and the read cache.
+    cx: Rc<Context>,
+    /// The budgets for the open files, indexes and abort entries of the logs.
+    budgets: LogBudgets,
+    /// The newest records of the logs.
+    tails: RefCell<Tails>,
+    /// Data that was read from disk, for all logs.
+    read_cache: ReadCache,
+    open_files_max: usize,
+    /// The budget for logs that are being opened, or that load abort entries.
+    recovery: Budget,
+    /// The budget for uploads to the remote store and for blocks that were read from it.
+    tier_bytes_max: usize,
+    /// The limit for indexes, abort entries, recovery, the remote store and the read cache's base size together.
     bytes_max: usize,
 }
 
 impl LogMemory {
-    pub(super) fn new(cx: &Context) -> LogMemory {
-        let share = usize::try_from(cx.rt.memory_bytes()).unwrap_or(usize::MAX) / cx.shards;
-        let limits = cx.config.log_limits.unwrap_or_else(|| log_limits(share, cx.rt.open_files_max(), cx.shards));
+    pub(super) fn new(cx: Rc<Context>) -> LogMemory {
+        let shard_bytes = usize::try_from(cx.rt.memory_bytes()).unwrap_or(usize::MAX) / cx.shards;
+        let limits = cx.config.log_limits.unwrap_or_else(|| log_limits(shard_bytes, cx.rt.open_files_max(), cx.shards));
         LogMemory {
-            open_files: limits.open_files,
-            tier_bytes: limits.tier_bytes,
-            tail_bytes: limits.tail_bytes,
+            open_files_max: limits.open_files,
+            tier_bytes_max: limits.tier_bytes,
+            tails: RefCell::new(Tails::new(limits.tail_bytes)),
             budgets: LogBudgets::new(limits),
-            recovery: Budget::new((share / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),
-            bytes_max: share / 8,
+            recovery: Budget::new((shard_bytes / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),
+            read_cache: ReadCache::new(cx.memory.read_cache),
+            bytes_max: shard_bytes / 8,
+            cx,
         }
     }
-}
 
-fn log_limits(share: usize, open_files_max: u64, shards: usize) -> LogLimits {
-    let needed = limits::descriptors_needed(shards, 1, std::iter::empty());
-    let reserve = open_files_max as usize - limits::connections_max(open_files_max, needed);
-    // The other half is for rings, journals, small files, and segments that are in use beyond the cache.
-    let open_files = (reserve / 2 / shards).min(share / 64 / OPEN_FILE_BYTES);
-    LogLimits {
-        open_files,
-        index_bytes: share / 32,
-        abort_bytes: share / 32,
-        tier_bytes: (share / 16).min(TIER_BYTES_MAX),
-        tail_bytes: ShardMemory::new(share as u64, 1).tails,
+    pub(crate) fn budgets(&self) -> &LogBudgets {
+        &self.budgets
     }
-}
 
-impl Replicas {
-    /// The size of the read cache without its growth.
-    pub(super) fn read_cache_bytes(&self) -> usize {
-        let LogMemory { budgets, recovery, bytes_max, .. } = &self.log_memory;
-        let left = bytes_max.saturating_sub(budgets.indexes.bytes() + budgets.aborts.bytes() + recovery.used());
-        left.saturating_sub(self.remote.memory().0).min(self.cx.memory.read_cache)
+    pub(crate) fn read_cache(&self) -> &ReadCache {
+        &self.read_cache
+    }
+
+    pub(crate) fn open_files_max(&self) -> usize {
+        self.open_files_max
+    }
+
+    pub(super) fn tier_bytes_max(&self) -> usize {
+        self.tier_bytes_max
+    }
+
+    /// Waits for the memory that one log needs while it is opened, or while it loads abort entries.
+    pub(crate) async fn reserve_for_recovery(&self) -> Permit {
+        self.recovery.acquire(OPENING_BYTES).await
+    }
+
+    /// The memory that the tails of all logs take.
+    pub(crate) fn tail_bytes(&self) -> usize {
+        self.tails.borrow().bytes()
+    }
+
+    /// Updates the count of the tails' memory after the tail of the replica's log may have grown or shrunk.
+    pub(crate) fn count_tail(&self, replica: &mut LocalReplica) {
+        self.tails.borrow_mut().count(replica);
+    }
+
+    /// Stops counting the tail of a log that is being closed.
+    pub(super) fn forget_tail(&self, replica: &mut LocalReplica) {
+        self.tails.borrow_mut().forget(replica);
+    }
+
+    /// Evicts cached records and indexes that exceed their budgets. Called after each flush cycle.
+    pub(crate) fn limit_tails_and_indexes(&self, table: &mut Table) {
+        self.tails.borrow_mut().keep_within_budget(table);
+        self.limit_indexes(table);
     }
 
     pub(super) fn limit_indexes(&self, table: &mut Table) {
-        if self.log_memory.budgets.indexes.is_exceeded() {
+        if self.budgets.indexes.is_exceeded() {
             table.iter_mut().for_each(|replica| replica.log.fit_indexes());
         }
     }
 
-    /// Unlike indexes, abort entries may stay above their budget until segments are sealed. So flush cycles do not call
-    /// this.
+    /// The size of the read cache without its growth. `tier_bytes` is the memory in use for the remote store.
+    fn read_cache_base_bytes(&self, tier_bytes: usize) -> usize {
+        let used_bytes = self.budgets.indexes.bytes() + self.budgets.aborts.bytes() + self.recovery.used();
+        self.bytes_max.saturating_sub(used_bytes).saturating_sub(tier_bytes).min(self.cx.memory.read_cache)
+    }
+
+    /// Does the work of [`Replicas::on_memory_left`]. `tier_bytes` is the memory in use for the remote store.
+    fn resize_caches(&self, memory: MemoryLeft, tier_bytes: usize, table: &mut Table) -> usize {
+        let is_short = memory.is_short();
+        let spare = |grown_bytes| memory.spare_bytes(grown_bytes, self.cx.shards);
+        let tails = &mut *self.tails.borrow_mut();
+        let taken = tails.budget.resize(spare(tails.budget.grown_bytes()), is_short);
+        tails.keep_within_budget(table);
+        let bytes_max = self.read_cache_base_bytes(tier_bytes) / if is_short { 4 } else { 1 };
+        self.read_cache.resize(bytes_max, spare(self.read_cache.grown_bytes()).saturating_sub_unsigned(taken));
+        tails.budget.grown_bytes() + self.read_cache.grown_bytes()
+    }
+
+    /// Updates the metrics of the logs' memory. `tier_bytes` is the memory in use for the remote store.
+    pub(super) fn update_metrics(&self, tier_bytes: usize) {
+        let LogMemory { budgets, read_cache, recovery, .. } = self;
+        let metrics = &self.cx.metrics;
+        metrics.set_cache_memory(read_cache.bytes(), self.read_cache_base_bytes(tier_bytes) + read_cache.grown_bytes());
+        metrics.set_tail_memory(self.tail_bytes(), self.tails.borrow().bytes_max());
+        metrics.set_index_memory(budgets.indexes.bytes(), budgets.indexes.bytes_max());
+        metrics.set_abort_memory(budgets.aborts.bytes(), budgets.aborts.bytes_max());
+        metrics.set_recovery_memory(recovery.used(), recovery.total());
+    }
+}
+
+/// Derives the limits for a shard's logs from the shard's memory and the process's limit of open files.
+fn log_limits(shard_bytes: usize, open_files_max: u64, shards: usize) -> LogLimits {
+    let needed = limits::descriptors_needed(shards, 1, std::iter::empty());
+    let reserve = open_files_max as usize - limits::connections_max(open_files_max, needed);
+    // The caches of open files get half of the descriptors that connections leave. The other half is for io_uring,
+    // journals, small files, and segments that are in use beyond the cache.
+    let open_files = (reserve / 2 / shards).min(shard_bytes / 64 / OPEN_FILE_BYTES);
+    LogLimits {
+        open_files,
+        index_bytes: shard_bytes / 32,
+        abort_bytes: shard_bytes / 32,
+        tier_bytes: (shard_bytes / 16).min(TIER_BYTES_MAX),
+        tail_bytes: ShardMemory::new(shard_bytes as u64, 1).tails,
+    }
+}
+
+impl Replicas {
+    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns the growth
+    /// of the tails and the read cache, in bytes.
+    pub(crate) fn on_memory_left(&self, memory: MemoryLeft) -> usize {
+        let (tier_bytes, _) = self.remote.memory();
+        self.log_memory.resize_caches(memory, tier_bytes, &mut self.table_mut())
+    }
+
+    /// Evicts entries about aborted transactions if they exceed their budget. Flush cycles do not call this, because
+    /// the entries may stay above the budget until segments are sealed, and each cycle would visit all logs in vain.
     pub(crate) fn limit_aborts(&self) {
         if self.log_memory.budgets.aborts.is_exceeded() {
             self.table_mut().iter_mut().for_each(|replica| replica.log.fit_aborts());
         }
     }
 
-    /// Returns when the log has the abort entries for a read from `offset` in memory. They may go at the next await.
+    /// Loads the entries about aborted transactions that a `read_committed` read from `offset` needs. The caller must
+    /// use the entries before its next await, when they may be evicted again.
     pub(crate) async fn load_aborts(&self, id: PartitionId, offset: i64) -> Result<(), FetchError> {
         let plan = || self.table().get(id)?.log.aborts_plan(offset);
         while plan().is_some() {
-            let _memory = self.log_memory.recovery.acquire(OPENING_BYTES).await;
-            // Another reader may have loaded them meanwhile.
+            let _memory = self.log_memory.reserve_for_recovery().await;
+            // Another reader may have loaded the entries during the wait for memory.
             let Some(plan) = plan() else { break };
             let done = Box::pin(plan.execute()).await;
             self.limit_aborts();

@@ -24,7 +24,8 @@ impl LocalReplica {
 
     /// Updates the metrics of the replica's offsets and, if it leads, of its followers.
     pub(crate) fn update_metrics(&self) {
-        let (offsets, counters) = (self.role.offsets(), &self.metrics.counters);
+        let offsets = self.role.offsets();
+        let counters = &self.metrics.counters;
         counters.log_start_offset.set(self.start_offset());
         counters.high_watermark.set(offsets.high_watermark().0);
         counters.log_end_offset.set(offsets.log_end().0);
@@ -42,43 +43,46 @@ impl LocalReplica {
             let lag_entries = log_end - other.flushed_end.unwrap_or(offsets.log_start().0);
             replicas.set_follower(slot, other.broker, lag_entries, other.lacking_since);
         }
-        let (high_watermark, standby) = (offsets.high_watermark().0, status.standby(log_end));
+        let high_watermark = offsets.high_watermark().0;
+        let standby = status.standby(log_end);
         let lacking = standby.map_or(0, |it| high_watermark - it.flushed_end.unwrap_or(0).max(offsets.log_start().0));
         replicas.set_failover_loss(lacking.max(0), standby.and_then(|it| it.lacking_since));
     }
 }
 
 impl Replicas {
-    /// A partition was opened or closed.
+    /// Notes for the metrics that a partition was opened or closed.
     pub(super) fn on_list_changed(&self) {
         self.cx.metrics.set_partitions_open(self.table().len());
-        self.is_list_outdated.set(true);
+        self.is_metrics_list_outdated.set(true);
     }
 
-    /// The replica's topic may have been renamed, hidden or undeleted.
+    /// Brings a replica's metrics up to date after its topic may have been renamed, hidden or undeleted.
     pub(crate) fn on_topic_changed(&self, replica: &mut LocalReplica, topic: &Topic) {
         if replica.metrics.topic != topic.name {
             replica.metrics = Arc::new(PartitionMetrics::new(topic.name.clone(), replica.id.partition));
         }
-        self.is_list_outdated.set(true);
+        self.is_metrics_list_outdated.set(true);
     }
 
     pub(crate) fn log_sizes(&self) -> Vec<LogSize> {
         let size = |replica: &LocalReplica| {
             let offsets = replica.role.offsets();
-            let (bytes, offset_lag) =
-                (replica.stored_bytes() as u64, (offsets.high_watermark().0 - offsets.log_end().0).max(0));
+            let bytes = replica.stored_bytes() as u64;
+            let offset_lag = (offsets.high_watermark().0 - offsets.log_end().0).max(0);
             let flushed = offsets.log_start().0..offsets.flushed_end().0;
             LogSize { partition: replica.id, directory: replica.dir.id(), bytes, offset_lag, flushed }
         };
         self.table().iter().map(size).collect()
     }
 
-    /// See [`mesh::message::ShardLoad::replicas`].
+    /// The size and traffic of each replica, with whether it leads, for [`mesh::message::ShardLoad::replicas`].
     pub(crate) fn loads(&self) -> Vec<(bool, PartitionLoad)> {
         let load = |replica: &LocalReplica| {
-            let (stored_bytes, counters) = (replica.stored_bytes() as u64, &replica.metrics.counters);
-            let (written_bytes, read_bytes) = (counters.bytes_in.get(), counters.bytes_out.get());
+            let stored_bytes = replica.stored_bytes() as u64;
+            let counters = &replica.metrics.counters;
+            let written_bytes = counters.bytes_in.get();
+            let read_bytes = counters.bytes_out.get();
             (
                 replica.role.leader().is_some(),
                 PartitionLoad { partition: replica.id, stored_bytes, written_bytes, read_bytes },
@@ -87,30 +91,28 @@ impl Replicas {
         self.table().iter().map(load).collect()
     }
 
-    /// Shows new replicas at once: a sum that lacks them says that nothing is at risk. With many replicas, a pass for
-    /// each new topic would cost too much, so housekeeping shows them.
+    /// Updates the metrics at once if replicas were opened or closed, because sums that lack new replicas would wrongly
+    /// say that nothing is at risk. A shard with many replicas leaves this to housekeeping: a pass for each new topic
+    /// would cost too much.
     pub(crate) fn show_changed_list(&self) {
-        if self.is_list_outdated.get() && self.table().len() <= SIZES_PER_ROUND {
+        if self.is_metrics_list_outdated.get() && self.table().len() <= SIZES_PER_ROUND {
             self.update_metrics(0);
         }
     }
 
     /// Updates the metrics that housekeeping refreshes now and then. `round` counts the calls.
     pub(crate) fn update_metrics(&self, round: usize) {
-        let (metrics, cache, table) = (&self.cx.metrics, &self.read_cache, self.table());
-        metrics.set_cache_memory(cache.bytes(), self.read_cache_bytes() + cache.grown_bytes());
-        metrics.set_tail_memory(self.tail_bytes(), self.tails.borrow().bytes_max());
-        let (budgets, recovery) = (&self.log_memory.budgets, &self.log_memory.recovery);
-        metrics.set_index_memory(budgets.indexes.bytes(), budgets.indexes.bytes_max());
-        metrics.set_abort_memory(budgets.aborts.bytes(), budgets.aborts.bytes_max());
-        metrics.set_recovery_memory(recovery.used(), recovery.total());
+        let metrics = &self.cx.metrics;
+        let table = self.table();
         let (tier_bytes, tier_bytes_max) = self.remote.memory();
+        self.log_memory.update_metrics(tier_bytes);
         metrics.set_tier_memory(tier_bytes, tier_bytes_max);
         metrics.set_partition_memory(table.len() * REPLICA_BYTES, self.cx.budgets.memory.partitions);
         let producers = storage::producers::usage();
         metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);
         let skipped = round % table.len().div_ceil(SIZES_PER_ROUND).max(1) * SIZES_PER_ROUND;
-        let (now_ms, timeout_ms) = (self.cx.monotonic_ms(), self.cx.config.broker.transaction_max_timeout_ms.into());
+        let now_ms = self.cx.monotonic_ms();
+        let timeout_ms = self.cx.config.broker.transaction_max_timeout_ms.into();
         for replica in table.iter().skip(skipped).take(SIZES_PER_ROUND) {
             replica.metrics.counters.set_size(replica.stored_bytes());
             replica.metrics.tier.is_tiered.set(replica.log.config().is_tiered.into());
@@ -119,11 +121,11 @@ impl Replicas {
             if replica.log.config().is_importing {
                 continue;
             }
-            // Followers watch too, so that a change of leader hides nothing.
+            // Followers also track the oldest open transaction, so that a change of leader does not reset its age.
             let late = replica.log.producers().watch_oldest_open(now_ms).filter(|(_, open_ms)| *open_ms > timeout_ms);
             replica.metrics.leader.set_late_transaction(late.map(|(first_offset, _)| first_offset));
         }
-        if self.is_list_outdated.replace(false) {
+        if self.is_metrics_list_outdated.replace(false) {
             let image = self.cx.image();
             let listed = table.iter().filter(|replica| image.listed_topic(replica.id.topic_id).is_some());
             metrics.partitions.put(listed.map(|replica| replica.metrics.clone()).collect());

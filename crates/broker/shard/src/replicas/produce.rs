@@ -9,121 +9,89 @@ mod enlisting;
 mod import;
 mod original;
 mod own;
+mod pending;
+mod refusals;
 mod sequence;
-mod skipped;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 
 use mesh::Caller;
-use mesh::message::{ProduceError, ProduceOutcome, ProducePart, ShardProduce};
+use mesh::message::{ProduceError, ProducePart, ShardProduce};
 use model::{LeaderEpoch, Monotonic, PartitionId, ProducerId};
 use records::batch::{self, BatchHeader};
 use replication::offsets::LogEndOffset;
 use replication::produce_waiters::Waiter;
 use replication::{Acks, Effects, ProduceTicket};
-use slab::Slab;
-use smallvec::{SmallVec, smallvec};
 
+use super::state::ReplicaStates;
 use super::{LocalReplica, Replicas, Role, Table};
-use early::Early;
-pub(crate) use enlisting::Newcomer;
-pub(super) use original::Comparison;
-pub(crate) use own::Awaited;
-use sequence::{Decision, Original, Question};
-use skipped::Skipped;
-
-/// Number of low bits of a ticket that hold the index of a part within its [`ShardProduce`]. The other bits hold the
-/// call's key.
-const PART_BITS: u32 = limits::PRODUCE_PARTS_MAX.trailing_zeros();
+use crate::context::Context;
+use crate::outbox::Outbox;
+use early::EarlyBatch;
+pub(crate) use enlisting::EnlistRequest;
+pub(crate) use original::BatchComparer;
+use original::BatchComparison;
+pub(crate) use own::WaitPurpose;
+use pending::PendingCalls;
+use refusals::RecentRefusals;
+use sequence::{Decision, OriginalMatch, Question};
 
 /// How long a produce waits for this broker's own disk, even if its request's timeout is shorter. An error would make
 /// the client send the records again, although a slow flush still makes them durable. A disk that hangs for longer than
 /// this may never answer.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
 
-/// The parameters of a part's produce call, and what is known when the part is appended.
+/// The parameters of the produce call that a batch belongs to, and what is known when the batch is appended.
 #[derive(Clone, Copy)]
 struct AppendOptions {
     acks: Acks,
+    /// When the client's connection last refused a batch before any shard saw it, if it did so lately.
     refused_at: Option<Monotonic>,
     received: Monotonic,
     deadline: Monotonic,
     now: Monotonic,
     now_ms: i64,
-    /// The answer to the part's [`Question::Original`], and the leader epoch in which it holds.
-    original: Option<(LeaderEpoch, Original)>,
+    /// The answer to the batch's [`Question::MatchesOriginal`], and the leader epoch in which the answer holds.
+    original: Option<(LeaderEpoch, OriginalMatch)>,
 }
 
-/// A batch that waits for the answer to a [`Question`], and behind it the later batches of its producer.
-type Held = Vec<(ProducePart, ProduceTicket, AppendOptions)>;
+/// A producer's batch that has been neither appended nor refused yet.
+struct IncomingBatch {
+    part: ProducePart,
+    /// Names the batch in [`PendingCalls`], which must get its outcome.
+    ticket: ProduceTicket,
+    options: AppendOptions,
+}
 
-#[derive(Default)]
-pub(super) struct Produces {
-    pending: Slab<PendingProduce>,
-    /// How many of them are not [`PendingProduce::is_followed`].
-    others: usize,
+/// A shard's produce calls: the batches that wait to be appended, and the calls that wait for their answers. Its
+/// methods append to the replicas that [`Replicas`] lends them.
+pub(crate) struct Produces {
+    cx: Rc<Context>,
+    states: Rc<ReplicaStates>,
+    pub(crate) pending: PendingCalls,
     /// Batches for partitions that this shard is about to lead.
-    early: Vec<Early>,
-    held: BTreeMap<(PartitionId, ProducerId), Held>,
-    skipped: Skipped,
-}
-
-impl Produces {
-    fn insert(&mut self, pending: PendingProduce) -> usize {
-        self.others += usize::from(!pending.is_followed);
-        self.pending.insert(pending)
-    }
-
-    /// The call begins a transaction in a partition. Its client will probably commit next, and a flush cycle that waited
-    /// for its next batch would delay that.
-    fn expect_commit_after(&mut self, ticket: ProduceTicket) {
-        let pending = &mut self.pending[(ticket.0 >> PART_BITS) as usize];
-        self.others += usize::from(std::mem::take(&mut pending.is_followed));
-    }
-}
-
-struct PendingProduce {
-    open: usize,
-    outcomes: SmallVec<[Option<ProduceOutcome>; 1]>,
-    caller: Caller,
-    received: Monotonic,
-    /// Where the stage `acks` begins. `None` during the append, which may already finish the call.
-    appended: Option<Monotonic>,
-    /// False for most waits of this broker itself; see [`Awaited`].
-    is_produce: bool,
-    /// Whether the client will send another batch when it has the answer. Flush cycles count on that.
-    is_followed: bool,
+    early: RefCell<Vec<EarlyBatch>>,
+    /// For each producer in a partition, a batch that waits for the answer to a [`Question`], and behind that batch the
+    /// producer's later ones.
+    held: RefCell<BTreeMap<(PartitionId, ProducerId), Vec<IncomingBatch>>>,
+    refusals: RefCell<RecentRefusals>,
+    /// Partitions that the coordinators of transactions must confirm before a held batch is appended.
+    pub(crate) enlist_requests: Outbox<EnlistRequest>,
+    /// Held batches that the [`BatchComparer`] must compare with stored ones.
+    comparisons: Outbox<BatchComparison>,
 }
 
 impl Replicas {
-    /// Number of produce calls that wait for an answer, and whose clients will then send another.
-    pub(crate) fn produces_waiting(&self) -> usize {
-        let produces = self.produces.borrow();
-        produces.pending.len() - produces.others
-    }
-
-    /// Whether anything waits for a flush or for replicas, and so has a deadline.
-    pub(crate) fn has_waiters(&self) -> bool {
-        !self.produces.borrow().pending.is_empty()
-    }
-
     /// Appends the batches of a call, and replies when the `acks` of all are met.
     pub(crate) fn produce(&self, call: ShardProduce, caller: Caller) {
         let begun = self.cx.rt.now();
         self.cx.metrics.stage_queue(begun.since(call.received));
         let parts = call.parts.len();
         assert!(parts > 0 && parts <= limits::PRODUCE_PARTS_MAX, "a call of {parts} parts");
-        let pending = PendingProduce {
-            open: parts,
-            outcomes: smallvec![None; parts],
-            caller,
-            received: call.received,
-            appended: None,
-            is_produce: true,
-            is_followed: true,
-        };
         let options = AppendOptions {
             acks: call.acks,
             refused_at: call.refused_at,
@@ -133,73 +101,96 @@ impl Replicas {
             now_ms: self.cx.rt.cached_wall_ms(begun),
             original: None,
         };
-        let (key, mut dir) = (self.produces.borrow_mut().insert(pending), None);
+        let key = self.produces.pending.insert_produce(parts, caller, call.received);
+        let mut dir = None;
         self.update(|table, effects| {
             for (index, part) in call.parts.into_iter().enumerate() {
                 dir = dir.take().or_else(|| table.get(part.partition).map(|replica| replica.dir.clone()));
-                let ticket = ProduceTicket((key << PART_BITS | index) as u64);
-                self.place(table, (part, ticket, options), None, effects);
+                self.produces.place(table, IncomingBatch { part, ticket: key.ticket(index), options }, None, effects);
             }
         });
         let appended = self.cx.rt.now();
         self.cx.metrics.stage_append(appended.since(begun));
-        if let Some(pending) = self.produces.borrow_mut().pending.get_mut(key) {
-            pending.appended = Some(appended);
-        }
+        self.produces.pending.on_appended(key, appended);
         if let Some(dir) = dir {
             dir.cycles.on_produce();
         }
-        if self.has_waiters() {
-            self.wake_timer();
+        if self.produces.pending.has_waiters() {
+            self.leader_timer_wanted.notify();
+        }
+    }
+}
+
+impl Produces {
+    pub(super) fn new(cx: Rc<Context>, states: Rc<ReplicaStates>) -> Produces {
+        Produces {
+            pending: PendingCalls::new(cx.clone()),
+            cx,
+            states,
+            early: RefCell::default(),
+            held: RefCell::default(),
+            refusals: RefCell::default(),
+            enlist_requests: Outbox::default(),
+            comparisons: Outbox::default(),
         }
     }
 
-    /// Appends a part, or lets it wait, or refuses it. `confirmed` is what a coordinator has just confirmed.
-    fn place(
-        &self,
-        table: &mut Table,
-        (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
-        confirmed: Option<&Newcomer>,
-        effects: &mut Effects,
-    ) {
-        if let Some(waiting) = self.produces.borrow_mut().held.get_mut(&(part.partition, part.header.producer_id)) {
-            return waiting.push((part, ticket, options));
+    /// Appends a batch, lets it wait, or refuses it. `confirmed` is the request that a transaction's coordinator has
+    /// just confirmed, if the batch has waited for that answer.
+    fn place(&self, table: &mut Table, batch: IncomingBatch, confirmed: Option<&EnlistRequest>, effects: &mut Effects) {
+        let id = batch.part.partition;
+        if let Some(waiting) = self.held.borrow_mut().get_mut(&(id, batch.part.header.producer_id)) {
+            return waiting.push(batch);
         }
-        match self.append_batch(table, (&part, ticket, options), confirmed, effects) {
+        match self.append_batch(table, &batch, confirmed, effects) {
             Ok(None) => {}
-            Ok(Some(Question::Enlisted)) => self.enlist(table, (part, ticket, options)),
-            Ok(Some(Question::Original { base_offset, last_offset })) => {
-                self.hold_for_comparison((part, ticket, options), base_offset..last_offset + 1)
+            Ok(Some(Question::IsEnlisted)) => self.enlist(table, batch),
+            Ok(Some(Question::MatchesOriginal { base_offset, last_offset })) => {
+                self.hold_for_comparison(batch, base_offset..last_offset + 1)
             }
-            Err(ProduceError::NotLeader) if self.is_about_to_lead(table, part.partition) => {
-                self.produces.borrow_mut().early.push(Early::new(part, ticket, options));
+            Err(ProduceError::NotLeader) if self.is_about_to_lead(table, id) => {
+                self.early.borrow_mut().push(EarlyBatch::new(batch));
             }
-            Err(error) => self.refuse_part(&part, ticket, error),
+            Err(error) => self.refuse(&batch, error),
         }
     }
 
-    /// Appends one part, which is finished when its `acks` are met, or returns the question that it must wait for.
+    /// Keeps a batch, and its producer's later batches for the partition, until [`Produces::take_held`].
+    fn hold(&self, batch: IncomingBatch) {
+        self.held.borrow_mut().insert((batch.part.partition, batch.part.header.producer_id), vec![batch]);
+    }
+
+    /// Returns the batches of a producer that have waited for the answer to a [`Question`], in their order.
+    fn take_held(&self, id: PartitionId, producer_id: ProducerId) -> Vec<IncomingBatch> {
+        self.held.borrow_mut().remove(&(id, producer_id)).unwrap_or_default()
+    }
+
+    /// Appends a batch unless it is a duplicate, and has the leader finish its part when the `acks` are met. If a
+    /// question must be answered first, this appends nothing and returns the question.
     fn append_batch(
         &self,
         table: &mut Table,
-        (part, ticket, options): (&ProducePart, ProduceTicket, AppendOptions),
-        confirmed: Option<&Newcomer>,
+        incoming: &IncomingBatch,
+        confirmed: Option<&EnlistRequest>,
         effects: &mut Effects,
     ) -> Result<Option<Question>, ProduceError> {
+        let IncomingBatch { ref part, ticket, options } = *incoming;
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
         if replica.log.config().is_importing && !self.cx.config.injected.check_import_in_handler {
             return Err(if replica.role.serves() { ProduceError::Importing } else { self.not_led(replica.id) });
         }
         let decision = self.check_sequence(replica, part, options, confirmed);
-        // A leader that takes no batch now may take one when the answer has come.
+        // A batch that must wait for an answer skips the admission check for now: a leader that could not take the
+        // batch at this moment may be able to when the answer has come.
         if !(matches!(decision, Decision::Ask(_)) && replica.role.serves()) {
             self.admit(replica, acks, now)?;
         }
-        let (Range { start: base_offset, end: end_offset }, time_ms) = match decision {
+        let (offsets, time_ms) = match decision {
             Decision::Append => (self.append(replica, part, options)?, options.now_ms),
             Decision::Duplicate { base_offset, last_offset, timestamp } => {
-                // The log checks the CRC of what it appends. No other answer may rest on a damaged header either.
+                // The log checks the CRC only of batches that it appends. Check this one too, so that a damaged header
+                // cannot pass for a duplicate.
                 batch::validate(&part.batch).map_err(|_| ProduceError::Corrupt)?;
                 let end_offset =
                     if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
@@ -208,6 +199,7 @@ impl Replicas {
             Decision::Ask(question) => return Ok(Some(question)),
             Decision::Retry(error) | Decision::Refuse(error) => return Err(error),
         };
+        let Range { start: base_offset, end: end_offset } = offsets;
         let log_append_time_ms = part.header.is_log_append_time().then_some(time_ms);
         let leader = replica.role.leader_mut().expect("only a leader's log is appended to here");
         let flush_deadline = now.after(FLUSH_WAIT).max(deadline);
@@ -216,7 +208,7 @@ impl Replicas {
         Ok(None)
     }
 
-    /// Whether the replica takes a batch now.
+    /// Checks that the replica can take a batch now: it leads, its disk keeps up, and enough replicas are in sync.
     fn admit(&self, replica: &LocalReplica, acks: Acks, now: Monotonic) -> Result<(), ProduceError> {
         // Requests that time out release their memory budget, but their batches stay in memory until they are written.
         if replica.is_backed_up(now, FLUSH_WAIT) {
@@ -241,7 +233,7 @@ impl Replicas {
             return Err(ProduceError::Storage);
         }
         let offsets = self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)?;
-        self.produces.borrow_mut().skipped.on_appended(part.partition, &part.header);
+        self.refusals.borrow_mut().on_appended(part.partition, &part.header);
         Ok(offsets)
     }
 
@@ -266,46 +258,30 @@ impl Replicas {
         Ok(appended.base_offset..appended.last_offset + 1)
     }
 
-    /// Why nothing can be appended to a partition that is not led here.
+    /// The error for a batch whose partition this shard does not lead.
     fn not_led(&self, id: PartitionId) -> ProduceError {
         match self.cx.image().partition(id) {
-            Some(_) if self.is_down(id) => ProduceError::Storage,
+            Some(_) if self.states.is_down(id) => ProduceError::Storage,
             Some(_) => ProduceError::NotLeader,
             None => ProduceError::UnknownPartition,
         }
     }
 
-    /// Finishes a part with an error; nothing of it was written.
-    fn refuse_part(&self, part: &ProducePart, ticket: ProduceTicket, error: ProduceError) {
-        // Otherwise the refusal might be remembered for the wrong producer.
+    /// Answers a batch with an error. Nothing of the batch has been written.
+    fn refuse(&self, incoming: &IncomingBatch, error: ProduceError) {
+        let part = &incoming.part;
+        // A damaged header may name another producer, for which the refusal must not be remembered.
         let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
-        self.produces.borrow_mut().skipped.on_refused(part.partition, &part.header, error, self.cx.rt.now());
-        self.finish_part(ticket, Err(error));
+        self.refusals.borrow_mut().on_refused(part.partition, &part.header, error, self.cx.rt.now());
+        self.pending.finish_part(incoming.ticket, Err(error));
     }
+}
 
-    /// Sets the outcome of one part. After the last one, the client is answered.
-    pub(super) fn finish_part(&self, ticket: ProduceTicket, outcome: ProduceOutcome) {
-        self.finish_part_at(self.cx.rt.now(), ticket, outcome);
-    }
-
-    pub(super) fn finish_part_at(&self, now: Monotonic, ticket: ProduceTicket, outcome: ProduceOutcome) {
-        let key = (ticket.0 >> PART_BITS) as usize;
-        let index = (ticket.0 & ((1 << PART_BITS) - 1)) as usize;
-        let Produces { pending: all, others, .. } = &mut *self.produces.borrow_mut();
-        let pending = all.get_mut(key).expect("a ticket names a call that is not finished");
-        assert!(pending.outcomes[index].replace(outcome).is_none(), "part {index} was finished twice");
-        pending.open -= 1;
-        if pending.open == 0 {
-            let PendingProduce { outcomes, caller, received, appended, is_produce, is_followed, .. } = all.remove(key);
-            if is_produce {
-                self.cx.metrics.stage_total(now.since(received));
-            }
-            *others -= usize::from(!is_followed);
-            if is_produce && outcomes.iter().flatten().any(Result::is_ok) {
-                self.cx.metrics.stage_acks(now.since(appended.unwrap_or(now)));
-            }
-            caller.reply::<ShardProduce>(outcomes.into_iter().map(|it| it.expect("no part is open")).collect());
-        }
+impl IncomingBatch {
+    /// Brings the times of a batch that has waited up to date.
+    fn resume_at(&mut self, now: Monotonic, now_ms: i64) {
+        self.options.now = now;
+        self.options.now_ms = now_ms;
     }
 }
 

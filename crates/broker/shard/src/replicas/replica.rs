@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh::message::Isolation;
 use metadata::image::Tier;
 use metrics::PartitionMetrics;
 use model::injected::InjectedFaults;
@@ -23,10 +24,10 @@ use smallvec::SmallVec;
 use storage::checkpoints::Checkpoint;
 use storage::log::{Log, ReadDone, ReadError, ReadPlan, TailUsage};
 
-use super::readers::Readers;
+use super::readers::FollowerReaders;
 use super::steps::LeaderTiering;
 use super::tombstones::LeaderTombstones;
-use super::transactions::Markers;
+use super::transactions::LastMarkers;
 use crate::log_dir::LogDir;
 use crate::streams::to_follower::Urgency;
 use crate::streams::{StreamToFollower, StreamToLeader};
@@ -37,18 +38,21 @@ pub(crate) struct LocalReplica {
     pub(crate) dir: Rc<LogDir>,
     pub(crate) role: Role,
     pub(crate) log: Log,
-    /// As in the shard's metadata.
+    /// Which of the partition's records are in the remote store, copied from the shard's metadata.
     pub(crate) tier: Option<Arc<Tier>>,
     pub(crate) metrics: Arc<PartitionMetrics>,
+    /// Whether the log is queued for its directory's next flush cycle.
     pub(crate) is_dirty: bool,
-    /// The log's tail when it was last counted.
+    /// The memory that the log's newest records took when the shard last counted it.
     pub(super) tail: TailUsage,
     /// Held by tasks that work on the log's files. The files are set aside only after these tasks have ended: otherwise
     /// the tasks might reach the files of a new topic with the same name.
     pub(crate) at_work: Gate,
+    /// Whether the log is known to have all committed records. Without that proof, the replica leads only on probation.
     pub(crate) proof: Proof,
+    /// The changes of leader that this replica has witnessed, which can prove that records were never committed.
     pub(crate) handovers: Handovers,
-    /// Whether the log has agreed with that of a leader since it was opened.
+    /// Whether the log has been found to match a leader's log since it was opened.
     pub(crate) has_agreed: bool,
 }
 
@@ -62,23 +66,25 @@ pub(crate) enum Role {
 /// A leader, and the streams to its followers.
 pub(crate) struct Leading {
     pub(crate) leader: Leader,
+    /// When this leadership began.
     since: Monotonic,
-    /// [`LocalReplica::end_at_undeletion`] when the leadership began.
+    /// The log's end offset at the last undeletion of its topic, as computed when this leadership began.
     pub(super) end_at_undeletion: Option<i64>,
     /// Streams on which a follower has a session with this leader.
     pub(crate) streams: SmallVec<[Rc<StreamToFollower>; 2]>,
     /// The high watermark and log start that the streams were last told.
-    sent: (HighWatermark, LogStartOffset),
-    /// The last proposed change of in-sync replicas, to log each change once.
+    announced_offsets: (HighWatermark, LogStartOffset),
+    /// The last proposed change of in-sync replicas that was logged, so that each change is logged once.
     pub(crate) logged_proposal: Option<IsrProposal>,
     pub(crate) tombstones: LeaderTombstones,
-    pub(super) markers: Markers,
-    /// Until then, the disk of an in-sync follower counts as at its limit.
+    pub(super) markers: LastMarkers,
+    /// Until this time the leader refuses producers, because an in-sync follower has reported that its disk is at its
+    /// usage limit.
     pub(super) follower_full_until: Monotonic,
     pub(crate) tiering: LeaderTiering,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
-    begins: SmallVec<[(i64, Option<i64>); 1]>,
+    begin_offsets: SmallVec<[(i64, Option<i64>); 1]>,
 }
 
 /// The base offset of the first batch that a follower needs.
@@ -90,8 +96,9 @@ pub(crate) enum BeginOffset {
     },
 }
 
-/// The maximum length of `begins`: followers of one partition mostly need the same offset.
-const BEGINS_MAX: usize = 8;
+/// How many searches for a follower's first batch a leader remembers. Followers of one partition mostly need the same
+/// offset.
+const BEGIN_OFFSETS_MAX: usize = 8;
 
 /// A follower, and the stream from its leader.
 pub(crate) struct Following {
@@ -100,23 +107,24 @@ pub(crate) struct Following {
     pub(crate) stream: Option<Rc<StreamToLeader>>,
     /// Is an ack queued that was not sent yet?
     pub(crate) ack_is_due: bool,
-    pub(crate) refused: Refused,
+    pub(crate) refusal_backoff: RefusalBackoff,
     /// Whether the follower has logged that its leader lacks committed records.
     pub(crate) has_warned: bool,
-    /// All replicas have flushed up to this offset, as the leader last said of a compacted log.
+    /// For a compacted log, the offset up to which all replicas have flushed, as last reported by the leader.
     pub(crate) everywhere_end: i64,
     /// `None` until a consumer reads from this follower in the current session.
-    pub(super) readers: Option<Rc<Readers>>,
+    pub(super) readers: Option<Rc<FollowerReaders>>,
 }
 
-/// How often in a row the leader's data was refused.
+/// The growing pause of a follower that has refused its leader's data, before it requests a new replication session.
 #[derive(Default)]
-pub(crate) struct Refused {
+pub(crate) struct RefusalBackoff {
+    /// How often in a row the follower has refused the leader's data.
     times: u32,
     is_pausing: bool,
 }
 
-impl Refused {
+impl RefusalBackoff {
     /// Begins a pause before the next session request, and returns its length, which grows each time. Returns `None` if
     /// a pause is already running.
     pub(crate) fn begin_pause(&mut self) -> Option<Duration> {
@@ -184,12 +192,22 @@ impl LocalReplica {
         offsets: Range<i64>,
         bytes_max: usize,
         at_least_one: bool,
-    ) -> Result<Read, ReadError> {
+    ) -> Result<PlannedRead, ReadError> {
         let plan = self.log.read_plan(offsets.start, offsets.end, bytes_max, at_least_one)?;
-        Ok(Read { plan, dir: self.dir.clone(), _at_work: self.at_work.enter() })
+        Ok(PlannedRead { plan, dir: self.dir.clone(), _at_work: self.at_work.enter() })
     }
 
-    /// What is durable now.
+    /// The first offset that a consumer may not read. A follower goes by its own high watermark.
+    pub(crate) fn readable_end(&self, isolation: Isolation) -> i64 {
+        let high_watermark = self.role.offsets().high_watermark().0;
+        match isolation {
+            Isolation::ReadUncommitted => high_watermark,
+            // After a crash, the log may begin below the tier's local start again, until it is trimmed.
+            Isolation::ReadCommitted => self.log.last_stable_offset(high_watermark).max(self.local_start_offset()),
+        }
+    }
+
+    /// The replica's entry for a checkpoint: the offsets from which a restart may recover the log.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
         let offsets = self.role.offsets();
         Checkpoint {
@@ -217,17 +235,17 @@ impl LogDir {
     }
 }
 
-/// A planned read. The log's files stay until it has ended.
-pub(crate) struct Read {
+/// A read from a log that is planned but not yet executed. The log's files stay in place until the read has ended.
+pub(crate) struct PlannedRead {
     plan: ReadPlan,
     pub(crate) dir: Rc<LogDir>,
     _at_work: Pass,
 }
 
-impl Read {
-    /// See [`ReadPlan::within`].
-    pub(crate) fn within(self, bytes: usize, from_offset: i64) -> Read {
-        Read { plan: self.plan.within(bytes, from_offset), ..self }
+impl PlannedRead {
+    /// Makes the read withhold a first batch of more than `bytes`, as [`ReadPlan::within`] does.
+    pub(crate) fn within(self, bytes: usize, from_offset: i64) -> PlannedRead {
+        PlannedRead { plan: self.plan.within(bytes, from_offset), ..self }
     }
     /// Whether the records are older than the log's tail in memory.
     pub(crate) fn is_backlog(&self) -> bool {
@@ -239,13 +257,14 @@ impl Read {
     pub(crate) async fn execute(self) -> Result<ReadDone, ReadError> {
         self.plan.execute().await
     }
-    /// As [`Read::execute`], but gives way to producers.
+    /// As [`PlannedRead::execute`], but gives way to producers.
     pub(crate) async fn execute_paced(self) -> Result<ReadDone, ReadError> {
         self.dir.read(self.plan).await
     }
 }
 
 impl Leading {
+    /// How urgently a follower needs the records that it lacks.
     pub(crate) fn urgency_of(&self, follower: BrokerId) -> Urgency {
         match self.leader.replica_status() {
             status if status.waits_for(follower) => Urgency::Awaited,
@@ -263,7 +282,8 @@ impl Leading {
         }
     }
 
-    /// The streams to the asynchronous followers, or to the others.
+    /// The streams to the asynchronous followers if `asynchronous` is true, and otherwise those to the synchronous
+    /// ones.
     fn streams_to(&self, asynchronous: bool) -> impl Iterator<Item = &Rc<StreamToFollower>> {
         let status = self.leader.replica_status();
         self.streams.iter().filter(move |stream| status.is_asynchronous(stream.broker) == asynchronous)
@@ -275,23 +295,24 @@ impl Leading {
     }
 
     pub(crate) fn new(leader: Leader, end_at_undeletion: Option<i64>, now: Monotonic) -> Leading {
-        let sent = (leader.offsets().high_watermark(), leader.offsets().log_start());
+        let announced_offsets = (leader.offsets().high_watermark(), leader.offsets().log_start());
         Leading {
             leader,
             since: now,
             end_at_undeletion,
             streams: SmallVec::new(),
-            sent,
+            announced_offsets,
             logged_proposal: None,
             tombstones: LeaderTombstones::default(),
-            markers: Markers::default(),
+            markers: LastMarkers::default(),
             follower_full_until: Monotonic(0),
             tiering: LeaderTiering::default(),
-            begins: SmallVec::new(),
+            begin_offsets: SmallVec::new(),
         }
     }
 
-    /// The metadata has changed within the leader epoch. Followers that the leader forgets lose their sessions.
+    /// Applies a change of the partition's replicas within the leader epoch. Followers that are no longer replicas lose
+    /// their replication sessions.
     pub(crate) fn on_assignment(
         &mut self,
         id: PartitionId,
@@ -309,7 +330,7 @@ impl Leading {
         self.on_moved(id);
     }
 
-    /// Where a follower's log must begin if it has nothing in common with this one.
+    /// The offset at which a follower's log must begin if it has nothing in common with the leader's log.
     pub(crate) fn begin_offset(&self, log: &Log, request: &SessionRequest) -> BeginOffset {
         let is_current = request.leader_epoch == self.leader.leader_epoch();
         let Some(offset) = self.leader.first_needed(request).filter(|_| is_current) else {
@@ -318,29 +339,32 @@ impl Leading {
         if offset >= self.leader.offsets().log_end().0 {
             return BeginOffset::Known(offset);
         }
-        let found = self.begins.iter().find(|(wanted, _)| *wanted == offset).and_then(|(_, begin)| *begin);
+        let found = self.begin_offsets.iter().find(|(wanted, _)| *wanted == offset).and_then(|(_, begin)| *begin);
         found.or_else(|| log.batch_start(offset)).map_or(BeginOffset::OnDisk { offset }, BeginOffset::Known)
     }
-    /// Begins a search for the batch that holds `offset`. Returns false if there was one already.
+    /// Notes that the log is searched for the batch that holds `offset`. Returns false if that search has begun
+    /// already.
     pub(crate) fn begin_search(&mut self, offset: i64) -> bool {
-        let is_new = self.begins.iter().all(|(wanted, _)| *wanted != offset);
+        let is_new = self.begin_offsets.iter().all(|(wanted, _)| *wanted != offset);
         if is_new {
-            if self.begins.len() == BEGINS_MAX {
-                self.begins.remove(0);
+            if self.begin_offsets.len() == BEGIN_OFFSETS_MAX {
+                self.begin_offsets.remove(0);
             }
-            self.begins.push((offset, None));
+            self.begin_offsets.push((offset, None));
         }
         is_new
     }
-    /// Notes the result of a search. `None`: the batch was not found, and is searched for again when a follower asks.
+    /// Notes the base offset of the batch that holds `offset`. If `begin` is `None`, the batch was not found, and is
+    /// searched for again when a follower asks.
     pub(crate) fn end_search(&mut self, offset: i64, begin: Option<i64>) {
-        self.begins.retain(|(wanted, _)| *wanted != offset);
-        self.begins.extend(begin.map(|begin| (offset, Some(begin))));
+        self.begin_offsets.retain(|(wanted, _)| *wanted != offset);
+        self.begin_offsets.extend(begin.map(|begin| (offset, Some(begin))));
     }
-    /// A follower's session begins at this batch. The next follower searches again if it needs only a part of it,
-    /// because compaction may replace the batch with a gap, which is sent only from the needed offset on.
+    /// Forgets the searches that led into the middle of the batch at `begin_offset`, once a follower's session begins
+    /// there. The next follower must search again, because compaction may replace the batch with a gap, which is sent
+    /// only from the needed offset on.
     pub(crate) fn forget_search(&mut self, begin_offset: i64) {
-        self.begins.retain(|(wanted, begin)| *begin != Some(begin_offset) || *wanted == begin_offset);
+        self.begin_offsets.retain(|(wanted, begin)| *begin != Some(begin_offset) || *wanted == begin_offset);
     }
 
     /// The log has grown: synchronous followers are sent the new batches at once, in parallel with the local flush.
@@ -348,15 +372,15 @@ impl Leading {
         self.streams_to(false).for_each(|stream| stream.on_grown(id));
     }
 
-    /// The offsets may have moved: followers are told soon.
+    /// Has the followers told of the high watermark and the log start, if either has changed.
     pub(crate) fn on_moved(&mut self, id: PartitionId) {
         if self.streams.is_empty() {
             return;
         }
-        let is = (self.leader.offsets().high_watermark(), self.leader.offsets().log_start());
-        if self.sent != is {
-            let is_trimmed = self.sent.1 != is.1;
-            self.sent = is;
+        let offsets = (self.leader.offsets().high_watermark(), self.leader.offsets().log_start());
+        if self.announced_offsets != offsets {
+            let is_trimmed = self.announced_offsets.1 != offsets.1;
+            self.announced_offsets = offsets;
             self.streams.iter().for_each(|stream| stream.on_moved(id, is_trimmed));
             self.streams_to(true).for_each(|stream| stream.on_grown(id));
         }
@@ -374,7 +398,7 @@ impl Role {
             follower: Follower::new(leader_epoch, offsets, injected),
             stream: None,
             ack_is_due: false,
-            refused: Refused::default(),
+            refusal_backoff: RefusalBackoff::default(),
             has_warned: false,
             everywhere_end: 0,
             readers: None,
@@ -410,7 +434,7 @@ impl Role {
         }
     }
 
-    /// The log has deleted the records below `to`.
+    /// Notes that the log has deleted the records below `to`.
     pub(crate) fn on_trimmed(&mut self, id: PartitionId, to: LogStartOffset, effects: &mut Effects) {
         match self {
             Role::Leader(leading) => {
@@ -455,7 +479,8 @@ impl Following {
         }
     }
 
-    /// The session with the leader is over, if there was one. Consumers must go back to the leader.
+    /// Ends the replication session with the leader, if there is one. This follower's consumers must go back to the
+    /// leader.
     pub(crate) fn end_session(&mut self) {
         self.follower.on_disconnected();
         // The sender drops a queued ack if the log is being replaced just then. The next session must not wait for it.

@@ -9,6 +9,7 @@
 //! *Why* an in-sync follower has its leader refuse, and does not leave the ISR: the disks of a cluster usually fill
 //! alike, so its partitions would lose their redundancy and then refuse all the same.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use cluster::peer::replica::Remedy;
@@ -17,26 +18,45 @@ use metadata::image::Partition;
 use model::{BrokerId, PartitionId};
 use replication::Effects;
 use replication::offsets::LogStartOffset;
+use runtime::LogLimit;
 use storage::log::OldSegment;
 
 use super::{LocalReplica, Replicas, Role};
+use crate::context::Context;
 
-/// How long a leader refuses producers after a follower has last asked for that. Spans several of its requests.
+/// How long a leader refuses producers after a follower with a full disk has last asked it to. The follower repeats its
+/// request several times within this time.
 const REFUSAL_LASTS: Duration = limits::DISK_CHECK_INTERVAL.saturating_mul(4);
-pub(super) const LOGGED_EVERY: Duration = Duration::from_secs(60);
+/// The minimum time between two warnings about a follower's full disk.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-impl Replicas {
-    /// Whether the partition holds the state of groups or transactions, which goes on while the disk is at its limit.
-    pub(super) fn keeps_offsets(&self, id: PartitionId) -> bool {
+/// Applies the remedies for a disk at its usage limit to the replicas of a shard.
+pub(crate) struct FullDiskRemedies {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+    /// Limits how often a follower's full disk is logged.
+    warnings: LogLimit,
+}
+
+impl FullDiskRemedies {
+    pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> FullDiskRemedies {
+        FullDiskRemedies { cx, replicas, warnings: LogLimit::new(1, WARNING_INTERVAL) }
+    }
+
+    /// Whether the partition holds the state of groups or transactions. Such a partition takes writes even while the
+    /// disk is at its limit.
+    fn holds_coordinator_state(&self, id: PartitionId) -> bool {
         self.cx.view.borrow_image().topic(id.topic_id).is_some_and(|topic| has_coordinators(&topic.name))
     }
 
+    /// Whether old records of the partition may be deleted to free space.
     fn may_delete(&self, id: PartitionId) -> bool {
         self.cx.view.topic_config(id.topic_id).is_some_and(|config| config.is_deleted && config.tiering.is_none())
-            && !self.keeps_offsets(id)
+            && !self.holds_coordinator_state(id)
     }
 
-    /// Whether the partition relies on a broker's replica. Any other must pause, and not cost the partition its records.
+    /// Whether the broker's replica is in sync and not being added. Only such a replica may have records deleted for
+    /// its full disk. Any other replica must stop copying instead.
     fn is_needed(&self, id: PartitionId, broker: BrokerId) -> bool {
         let is_needed = |it: &Partition| it.isr.contains(&broker) && !it.adding.contains(&broker);
         self.cx.view.borrow_image().partition(id).is_some_and(is_needed)
@@ -45,22 +65,22 @@ impl Replicas {
     /// Whether a follower may stop copying while its disk is at its limit, because no producer waits for it.
     pub(crate) fn may_pause(&self, id: PartitionId) -> bool {
         let is_in_sync = self.cx.view.borrow_image().partition(id).is_some_and(|it| it.isr.contains(&self.cx.me));
-        !is_in_sync && !self.keeps_offsets(id)
+        !is_in_sync && !self.holds_coordinator_state(id)
     }
 
     /// Asks the leaders of the followers whose disks are at their limits to refuse producers.
     pub(crate) fn ask_leaders_to_refuse(&self) {
-        for replica in self.table().iter().filter(|replica| replica.dir.is_at_limit()) {
+        for replica in self.replicas.table().iter().filter(|replica| replica.dir.is_at_limit()) {
             if let Role::Follower(following) = &replica.role {
                 following.stream.iter().for_each(|stream| stream.queue_full(replica.id, Remedy::Refuse));
             }
         }
     }
 
-    /// The oldest segments that [`Replicas::make_room`] can have deleted, up to `bytes`. Returns `None` if the log's
+    /// The oldest segments that [`Self::make_room`] can have deleted, up to `bytes`. Returns `None` if the log's
     /// maintenance must run first.
     pub(crate) fn deletable_segments(&self, id: PartitionId, bytes: u64) -> Option<Vec<OldSegment>> {
-        let table = &mut *self.table_mut();
+        let table = &mut *self.replicas.table_mut();
         let reaches_leader = |replica: &&mut LocalReplica| match &replica.role {
             Role::Leader(leading) => leading.leader.serves(),
             Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.hears_of_full_disks()),
@@ -78,9 +98,9 @@ impl Replicas {
         }
     }
 
-    /// Gives up the segments up to `last` to free space on this broker, or asks their leader to.
+    /// Frees space on this broker by dropping a log's segments up to `last`. A follower asks its leader to drop them.
     pub(crate) fn make_room(&self, id: PartitionId, last: OldSegment) {
-        self.update(|table, effects| {
+        self.replicas.update(|table, effects| {
             let Some(replica) = table.get_mut(id) else { return };
             let remedy = match last.newest_ms {
                 Some(_) => Remedy::DeleteBelow(last.end_offset),
@@ -105,7 +125,8 @@ impl Replicas {
         }
     }
 
-    /// The disk of the replica on `broker` is at its limit.
+    /// Has a leader apply the `remedy` that the replica on `broker` has asked for, because that replica's disk is at
+    /// its limit.
     pub(crate) fn on_full_replica(
         &self,
         replica: &mut LocalReplica,
@@ -113,7 +134,8 @@ impl Replicas {
         remedy: Remedy,
         effects: &mut Effects,
     ) {
-        let (Role::Leader(leading), now) = (&mut replica.role, self.cx.rt.now()) else { return };
+        let now = self.cx.rt.now();
+        let Role::Leader(leading) = &mut replica.role else { return };
         match remedy {
             Remedy::Refuse if leading.leader.replica_status().waits_for(broker) => {
                 leading.follower_full_until = now.after(REFUSAL_LASTS)
@@ -123,11 +145,11 @@ impl Replicas {
             }
             Remedy::EvictBelow(offset) if offset > leading.tiering.evict_below => {
                 leading.tiering.evict_below = offset;
-                return self.remote.needs_space.notify();
+                return self.replicas.remote.needs_space.notify();
             }
             Remedy::Refuse | Remedy::DeleteBelow(_) | Remedy::EvictBelow(_) => return,
         }
-        if self.full_follower_lines.admit(now).is_some() {
+        if self.warnings.admit(now).is_some() {
             tracing::warn!(
                 "a disk of broker {} is at its limit: partitions with an in-sync replica there refuse producers",
                 broker.0

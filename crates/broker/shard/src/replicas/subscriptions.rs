@@ -17,45 +17,56 @@ use mesh::meter::{self, Payer};
 use model::ShardId;
 use replication::FetchTicket;
 
-use super::watch::Waiter;
-use super::{Readers, Replicas, Role};
+use super::watch::OffsetWaiter;
+use super::{FollowerReaders, Replicas, Role};
 use crate::Map;
+use crate::context::Context;
 use crate::outbox::Outbox;
 
-#[derive(Default)]
+/// The subscriptions of all fetch sessions to the partitions of a shard. A subscription has a partition's new records
+/// pushed to a session that has read to the end of the log.
 pub(crate) struct Subscriptions {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
     sessions: RefCell<Map<Subscriber, Session>>,
-    /// The sessions to which a report has been announced.
-    pub(crate) announced: Rc<Outbox<Subscriber>>,
+    /// The sessions that have been told to expect a report, which has yet to be sent.
+    announced: Rc<Outbox<Subscriber>>,
 }
 
+/// A fetch session's subscriptions on this shard.
 struct Session {
     reader: Reader,
+    /// Whose quota pays for the processor time of the deliveries.
     payer: Payer,
     subscriptions: Map<Slot, Subscription>,
-    changed: Rc<Changed>,
+    woken: Rc<WokenSubscriptions>,
 }
 
+/// A fetch session's subscription to the new records of one partition.
 struct Subscription {
     id: SubscriptionId,
     /// The read for the next delivery.
     part: FetchPart,
-    /// A deletion ends the subscription, because it may concern records that are on their way.
+    /// The log start offset when the subscription began. If it rises, the subscription ends, because records that are
+    /// on their way to the session may have been deleted.
     log_start_offset: i64,
     ticket: FetchTicket,
-    on_follower: Option<Rc<Readers>>,
+    /// The follower's list of waiters that has this subscription, if a follower serves it.
+    on_follower: Option<Rc<FollowerReaders>>,
 }
 
 /// The subscriptions of a session that have been woken since its last report.
-pub(crate) struct Changed {
+pub(crate) struct WokenSubscriptions {
     slots: RefCell<BTreeSet<Slot>>,
     shard: ShardId,
     feed: Arc<FeedSender>,
+    /// Whether the session has been told to expect a report.
     is_announced: Cell<bool>,
     announced: Rc<Outbox<Subscriber>>,
 }
 
-impl Changed {
+impl WokenSubscriptions {
+    /// Marks a subscription as woken, and tells the session to expect a report unless it does already.
     pub(super) fn add(&self, slot: Slot) {
         self.slots.borrow_mut().insert(slot);
         if !self.is_announced.replace(true) {
@@ -69,24 +80,36 @@ impl Changed {
     }
 }
 
-impl Replicas {
-    /// Renews the subscriptions of the partitions that `call` has read.
+impl Subscriptions {
+    pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Subscriptions {
+        Subscriptions { cx, replicas, sessions: RefCell::default(), announced: Rc::default() }
+    }
+
+    /// Waits for sessions that have been told to expect a report, and returns them. The caller must send each its
+    /// report with [`Subscriptions::report_changes`].
+    pub(crate) async fn next_announced(&self) -> Vec<Subscriber> {
+        self.announced.filled().await;
+        self.announced.take()
+    }
+
+    /// Subscribes the fetch session of `call` to each partition that the call has read to its end, and ends the
+    /// session's subscriptions to the call's other partitions.
     pub(crate) fn subscribe(&self, call: ShardFetch, outcomes: &[FetchOutcome]) {
         // The session may have ended during the read.
         let Some(Subscribe { feed, read_number, slots }) = call.subscribe.filter(|it| !it.feed.is_closed()) else {
             return;
         };
-        let mut sessions = self.subscriptions.sessions.borrow_mut();
+        let mut sessions = self.sessions.borrow_mut();
         let session = sessions.entry(feed.subscriber).or_insert_with(|| {
-            let announced = self.subscriptions.announced.clone();
-            let changed =
-                Changed { slots: RefCell::default(), shard: self.cx.id, feed, is_announced: false.into(), announced };
-            Session {
-                reader: call.reader.clone(),
-                payer: None,
-                subscriptions: Map::default(),
-                changed: Rc::new(changed),
-            }
+            let announced = self.announced.clone();
+            let woken = WokenSubscriptions {
+                slots: RefCell::default(),
+                shard: self.cx.id,
+                feed,
+                is_announced: false.into(),
+                announced,
+            };
+            Session { reader: call.reader.clone(), payer: None, subscriptions: Map::default(), woken: Rc::new(woken) }
         });
         session.reader = call.reader;
         session.payer = meter::payer();
@@ -99,7 +122,7 @@ impl Replicas {
     }
 
     pub(crate) fn unsubscribe(&self, call: Unsubscribe) {
-        let mut sessions = self.subscriptions.sessions.borrow_mut();
+        let mut sessions = self.sessions.borrow_mut();
         let Some(session) = sessions.get_mut(&call.subscriber) else { return };
         let has_ended = call.slots.is_none();
         for slot in call.slots.unwrap_or_else(|| session.subscriptions.keys().copied().collect()) {
@@ -110,25 +133,27 @@ impl Replicas {
         }
     }
 
-    /// Sends an announced report. `read` returns a partition's new records, if it can do that at once.
+    /// Sends a session the report that it expects: the new records of its woken subscriptions. `read` returns a
+    /// partition's new records if it can do so without waiting. Otherwise the subscription ends.
     pub(crate) fn report_changes(
         &self,
         to: Subscriber,
         read: impl Fn(FetchPart, &Reader, &FeedSender) -> Option<Fetched>,
     ) {
-        let mut sessions = self.subscriptions.sessions.borrow_mut();
+        let mut sessions = self.sessions.borrow_mut();
         let Some(session) = sessions.get_mut(&to) else { return };
-        let changed = session.changed.clone();
+        let woken = session.woken.clone();
         let mut report = Report::default();
         meter::run(&self.cx.rt, session.payer.clone(), || {
-            while let Some(slot) = changed.pop() {
+            while let Some(slot) = woken.pop() {
                 let Some(subscription) = session.subscriptions.get_mut(&slot) else { continue };
-                // The replica may have been opened anew, or the follower may have another replication session.
-                let is_delivered = self.park(subscription, &changed, &session.reader)
-                    && read(subscription.part, &session.reader, &changed.feed).is_some_and(|fetched| {
+                // Park again, because the replica may have been reopened, or the follower may have a new replication
+                // session.
+                let is_delivered = self.park(subscription, &woken, &session.reader)
+                    && read(subscription.part, &session.reader, &woken.feed).is_some_and(|fetched| {
                         subscription.part.offset = fetched.next_offset;
                         fetched.log_start_offset == subscription.log_start_offset
-                            && changed.feed.deliver(&mut report, subscription.id, fetched)
+                            && woken.feed.deliver(&mut report, subscription.id, fetched)
                     });
                 if !is_delivered {
                     report.ended.push(subscription.id);
@@ -136,42 +161,49 @@ impl Replicas {
                 }
             }
         });
-        changed.is_announced.set(false);
-        changed.feed.send(self.cx.id, report);
+        woken.is_announced.set(false);
+        woken.feed.send(self.cx.id, report);
     }
 
     fn begin_subscription(&self, session: &mut Session, id: SubscriptionId, read: FetchPart, fetched: &Fetched) {
-        let waiter = Waiter::Subscription(session.changed.clone(), id.slot);
-        let ticket = FetchTicket(self.watches.borrow_mut().insert(waiter) as u64);
-        // A read that waits for the store has yet to compare the leader epoch, so nothing may be delivered after it.
+        let waiter = OffsetWaiter::Subscription(session.woken.clone(), id.slot);
+        let ticket = self.replicas.watches.insert(waiter);
+        // A read that waits for the remote store has not checked the consumer's last leader epoch yet. Keeping that
+        // epoch prevents deliveries, so an ordinary read makes the check.
         let last_fetched_epoch = read.last_fetched_epoch.filter(|_| fetched.is_loading);
         let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch, ..read };
         let mut subscription =
             Subscription { id, part, log_start_offset: fetched.log_start_offset, ticket, on_follower: None };
-        if !self.park(&mut subscription, &session.changed, &session.reader) || !self.is_as_read(&part, fetched) {
-            session.changed.add(id.slot);
+        if !self.park(&mut subscription, &session.woken, &session.reader)
+            || !self.is_unchanged_since_read(&part, fetched)
+        {
+            session.woken.add(id.slot);
         }
         session.subscriptions.insert(id.slot, subscription);
     }
 
-    /// Whether nothing has happened since the read, which may have waited for the disk or for other parts.
-    fn is_as_read(&self, part: &FetchPart, fetched: &Fetched) -> bool {
-        self.table().get(part.partition).is_some_and(|replica| {
+    /// Whether the replica is still as `fetched` describes it. It may have changed while the fetch waited for the disk
+    /// or for other partitions.
+    fn is_unchanged_since_read(&self, part: &FetchPart, fetched: &Fetched) -> bool {
+        self.replicas.table().get(part.partition).is_some_and(|replica| {
             replica.reported_start_offset() == fetched.log_start_offset
                 && replica.role.offsets().high_watermark().0 == fetched.high_watermark
                 && (!fetched.is_loading || self.awaits_store(part))
         })
     }
 
+    /// Whether a download or a search in the remote store that this read needs is still running.
     fn awaits_store(&self, part: &FetchPart) -> bool {
-        self.remote.is_pending(part.partition, part.offset)
-            || part.last_fetched_epoch.is_some_and(|epoch| self.remote.epoch_ends.is_pending((part.partition, epoch)))
+        self.replicas.remote.is_pending(part.partition, part.offset)
+            || part
+                .last_fetched_epoch
+                .is_some_and(|epoch| self.replicas.remote.epoch_ends.is_pending((part.partition, epoch)))
     }
 
     /// Makes sure that the replica's present role wakes the subscription. Returns false if it does not serve the reader.
-    fn park(&self, subscription: &mut Subscription, changed: &Rc<Changed>, reader: &Reader) -> bool {
+    fn park(&self, subscription: &mut Subscription, woken: &Rc<WokenSubscriptions>, reader: &Reader) -> bool {
         let FetchPart { partition, current_leader_epoch, .. } = subscription.part;
-        let Ok(mut replica) = self.readable(partition, current_leader_epoch, reader.location.is_some()) else {
+        let Ok(mut replica) = self.replicas.readable(partition, current_leader_epoch, reader.location.is_some()) else {
             return false;
         };
         subscription.part.current_leader_epoch = Some(replica.role.leader_epoch());
@@ -180,10 +212,10 @@ impl Replicas {
                 leading.leader.on_fetch_parked(subscription.ticket);
                 true
             }
-            Role::Follower(following) if self.serves_readers(partition, following) => {
+            Role::Follower(following) if following.serves_readers(partition, &self.cx) => {
                 let readers = subscription.on_follower.get_or_insert_with(|| {
                     let readers = following.readers(partition);
-                    readers.park(Waiter::Subscription(changed.clone(), subscription.id.slot));
+                    readers.park(OffsetWaiter::Subscription(woken.clone(), subscription.id.slot));
                     readers
                 });
                 following.has(readers)
@@ -194,8 +226,8 @@ impl Replicas {
 
     fn end_subscription(&self, session: &mut Session, slot: Slot) {
         let Some(Subscription { part, ticket, on_follower, .. }) = session.subscriptions.remove(&slot) else { return };
-        let waiter = self.end_watch(part.partition, ticket);
+        let waiter = self.replicas.end_watch(part.partition, ticket);
         on_follower.inspect(|readers| readers.unpark(&waiter));
-        session.changed.slots.borrow_mut().remove(&slot);
+        session.woken.slots.borrow_mut().remove(&slot);
     }
 }

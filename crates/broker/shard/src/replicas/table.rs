@@ -1,7 +1,7 @@
 //! The open replicas of a shard, by partition. Only [`super::Replicas`] adds and removes them.
 //!
-//! *Invariants*: a replica that is lent out for a change is noted for the leaders' timer and for the next checkpoint. So
-//! these visit only the replicas in use, and no caller can forget to tell them.
+//! *Invariants*: each mutable borrow of a replica marks it as changed, for the leaders' timer and for the next
+//! checkpoint. So the timer and the checkpoint visit only the replicas in use, and no caller can forget to tell them.
 
 use hashbrown::HashSet;
 use model::{LeaderEpoch, PartitionId};
@@ -16,23 +16,27 @@ type Ids = HashSet<PartitionId, foldhash::fast::FixedState>;
 #[derive(Default)]
 pub(crate) struct Table {
     slots: Map<PartitionId, Slot>,
-    changed: Changed,
+    changed: ChangedReplicas,
 }
 
 struct Slot {
     replica: LocalReplica,
-    /// Whether the replica is in both sets of [`Changed`]. That spares a busy replica the lookups.
+    /// Whether the replica is in both sets of [`ChangedReplicas`]. The flag spares a busy replica the lookups in the
+    /// sets.
     is_noted: bool,
 }
 
+/// The replicas that have been borrowed mutably, and so may have changed.
 #[derive(Default)]
-struct Changed {
+struct ChangedReplicas {
+    /// The replicas that the leaders' timer must visit next.
     since_tick: Ids,
-    /// By the id of the data directory.
+    /// The replicas that the next checkpoint must visit, by the id of their data directory.
     since_checkpoint: Map<Uuid, Ids>,
 }
 
-impl Changed {
+impl ChangedReplicas {
+    /// Marks the slot's replica as changed, and returns it.
     fn lend<'a>(&mut self, Slot { replica, is_noted }: &'a mut Slot) -> &'a mut LocalReplica {
         if !std::mem::replace(is_noted, true) {
             self.since_tick.insert(replica.id);
@@ -70,7 +74,7 @@ impl Table {
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut LocalReplica> {
         self.filter_mut(|_| true)
     }
-    /// The other replicas do not count as changed.
+    /// Iterates mutably over the replicas that meet `is_wanted`. Only those are marked as changed.
     pub(crate) fn filter_mut(
         &mut self,
         is_wanted: fn(&LocalReplica) -> bool,

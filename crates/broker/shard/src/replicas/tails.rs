@@ -16,33 +16,42 @@ use model::PartitionId;
 use storage::log::TailUsage;
 
 use super::{LocalReplica, Table};
-use budget::Budget;
+use budget::TailBudget;
 
-/// Logs without readers keep this part of the budget, for a first consumer and for a follower that becomes the leader.
-const UNREAD_PART: usize = 8;
+/// Logs without readers may keep the budget for cached records divided by this number. Their records serve a first
+/// consumer, and a follower that becomes the leader.
+const UNREAD_DIVISOR: usize = 8;
 
 /// The memory that the tails take together, as of each log's last flush cycle.
 pub(super) struct Tails {
-    pub(super) budget: Budget,
+    pub(super) budget: TailBudget,
+    /// The size of the records that cannot be evicted, because their logs' own files do not have them yet.
     pinned_bytes: usize,
-    read: Cached,
-    unread: Cached,
-    /// Rises whenever a log is counted, and so orders the records of all logs by age.
+    with_readers: CachedRecords,
+    without_readers: CachedRecords,
+    /// A logical clock that rises whenever a log is counted. Records get its value, which orders the records of all
+    /// logs by age.
     stamp: u64,
 }
 
-/// The cached records of some logs.
+/// The cached records of one class of logs: those with readers, or those without.
 #[derive(Default)]
-struct Cached {
+struct CachedRecords {
     bytes: usize,
-    /// Each log that has any, by [`TailUsage::oldest`].
+    /// The logs that have cached records, ordered by the age of their oldest one ([`TailUsage::oldest`]).
     logs: BTreeSet<(u64, PartitionId)>,
 }
 
 impl Tails {
     pub(super) fn new(base_bytes: usize) -> Tails {
-        let budget = Budget::new(base_bytes);
-        Tails { budget, pinned_bytes: 0, read: Cached::default(), unread: Cached::default(), stamp: 0 }
+        let budget = TailBudget::new(base_bytes);
+        Tails {
+            budget,
+            pinned_bytes: 0,
+            with_readers: CachedRecords::default(),
+            without_readers: CachedRecords::default(),
+            stamp: 0,
+        }
     }
 
     /// Updates the totals after a log's tail may have grown or shrunk.
@@ -59,6 +68,7 @@ impl Tails {
         self.replace(replica.id, std::mem::take(&mut replica.tail), TailUsage::default());
     }
 
+    /// Replaces a log's earlier usage with its current one in the totals.
     fn replace(&mut self, id: PartitionId, before: TailUsage, after: TailUsage) {
         self.pinned_bytes = self.pinned_bytes - before.pinned_bytes + after.pinned_bytes;
         self.class_of(before).bytes -= before.cached_bytes;
@@ -71,15 +81,16 @@ impl Tails {
         }
     }
 
-    fn class_of(&mut self, tail: TailUsage) -> &mut Cached {
-        if tail.is_read { &mut self.read } else { &mut self.unread }
+    fn class_of(&mut self, tail: TailUsage) -> &mut CachedRecords {
+        if tail.is_read { &mut self.with_readers } else { &mut self.without_readers }
     }
 
     pub(super) fn keep_within_budget(&mut self, table: &mut Table) {
         while let Some(id) = self.next_to_evict() {
             let replica = table.get_mut(id).expect("a log is forgotten when it leaves the table");
             let before = replica.log.tail_usage();
-            // A log that has got a reader since it was counted only changes its class.
+            // A log whose class (with or without readers) has changed since it was counted loses nothing now. Counting
+            // it again moves it to its new class.
             if before.is_read == replica.tail.is_read {
                 replica.log.evict_oldest_chunk();
             }
@@ -94,13 +105,14 @@ impl Tails {
         if self.bytes() <= self.bytes_max() {
             return None;
         }
-        let unread_bytes_min = self.budget.cached_bytes_max(self.pinned_bytes) / UNREAD_PART;
-        let class = if self.unread.bytes > unread_bytes_min { &self.unread } else { &self.read };
+        let unread_bytes_min = self.budget.cached_bytes_max(self.pinned_bytes) / UNREAD_DIVISOR;
+        let class =
+            if self.without_readers.bytes > unread_bytes_min { &self.without_readers } else { &self.with_readers };
         class.logs.first().map(|(_, id)| *id)
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.pinned_bytes + self.read.bytes + self.unread.bytes
+        self.pinned_bytes + self.with_readers.bytes + self.without_readers.bytes
     }
 
     pub(super) fn bytes_max(&self) -> usize {

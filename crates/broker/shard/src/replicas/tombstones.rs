@@ -19,15 +19,16 @@ use super::{Leading, LocalReplica, Role};
 /// What a leader remembers for the tombstones of its log.
 #[derive(Default)]
 pub(crate) struct LeaderTombstones {
-    /// What the followers were last told.
+    /// The offsets that the followers were last sent.
     pub(crate) sent: TombstoneOffsets,
     /// The followers whose whole log comes from this leader.
     pub(super) begun_empty: SmallVec<[(BrokerId, BrokerEpoch); 2]>,
 }
 
 impl Leading {
-    /// Returns the request that the leader must answer. If the follower may have old values whose tombstones `log` does
-    /// not have any more, that is the request of a log that ends before the leader's begins.
+    /// Checks a follower's session request for missed tombstones, and returns the request that the leader must answer.
+    /// If the follower may have old values whose tombstones `log` does not have any more, the request is changed to
+    /// claim a log that ends before the leader's begins, so that the follower copies the log anew.
     pub(crate) fn vet_session(
         &mut self,
         log: &Log,
@@ -45,7 +46,8 @@ impl Leading {
 }
 
 impl Role {
-    /// How far the partition's replicas have its log. A follower knows what its leader last said.
+    /// The high watermark, and the offset up to which all replicas have flushed the log. A follower knows the latter
+    /// only from its leader's last message.
     pub(crate) fn replicated(&self) -> Replicated {
         let high_watermark = self.offsets().high_watermark().0;
         let flushed_everywhere = match self {
@@ -76,7 +78,7 @@ impl LocalReplica {
         }
     }
 
-    /// The leader has sent `offsets` in this follower's `session`.
+    /// Applies the tombstone offsets that the leader has sent, if `session` is this follower's current session.
     pub(crate) fn on_tombstone_offsets(&mut self, session: u32, offsets: TombstoneOffsets) {
         if let Role::Follower(following) = &mut self.role
             && following.follower.ack().is_some_and(|ack| ack.session == session)

@@ -10,37 +10,43 @@ use model::{LeaderEpoch, PartitionId, ProducerId};
 use records::batch;
 use storage::producers::ProducerState;
 
-use super::{Awaited, LocalReplica, Replicas, Role};
+use super::{LocalReplica, Replicas, Role, WaitPurpose};
 use crate::Map;
 
 /// The last marker of each producer in one leader epoch.
 #[derive(Default)]
-pub(crate) struct Markers {
+pub(crate) struct LastMarkers {
     last: Map<ProducerId, LastMarker>,
-    /// How often the markers of forgotten producers were removed, and how many were left the last time.
+    /// How often the markers of forgotten producers have been removed.
     purges: u64,
-    kept: usize,
+    /// How many markers were left after the last such removal.
+    kept_by_last_purge: usize,
 }
 
 #[derive(Clone, Copy)]
 struct LastMarker {
-    /// The coordinator's epoch, and the offset of its record with the outcome. Both only rise.
+    /// The coordinator's epoch, and the offset of the coordinator's record with the transaction's outcome. Both only
+    /// rise, so a marker without a greater pair is a copy. `None` if only operators have written markers.
     origin: Option<(i32, i64)>,
     end_offset: i64,
 }
 
-/// What a leader knew of a producer when it asked the coordinator. The answer counts only while that stays the same.
+/// What a leader knew of a producer when it asked the coordinator to confirm a partition. The coordinator's answer
+/// counts only if this is unchanged when the answer arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Guard {
+pub(crate) struct EnlistGuard {
     leader_epoch: LeaderEpoch,
+    /// The number of purges of [`LastMarkers`], and the end offset of the producer's last marker.
     last_marker: (u64, Option<i64>),
-    /// An earlier coordinator than this one may still answer, from its memory.
+    /// The latest coordinator epoch that the log has seen for the producer. A coordinator with a lower epoch is
+    /// outdated, but may still answer from its memory.
     pub(crate) coordinator_epoch: i32,
 }
 
 impl LocalReplica {
-    /// `None` if the producer's transaction is open here. Otherwise the coordinator must be asked.
-    pub(super) fn guard(&self, producer: Producer) -> Result<Option<Guard>, ProduceError> {
+    /// Returns `None` if the producer's transaction is open in this partition. Otherwise the coordinator must confirm
+    /// the partition, and the returned guard tells later whether its answer still holds.
+    pub(super) fn guard(&self, producer: Producer) -> Result<Option<EnlistGuard>, ProduceError> {
         let Role::Leader(leading) = &self.role else { return Err(ProduceError::NotLeader) };
         let open_max = match self.log.is_full_of_spanning_aborts() {
             true => limits::OPEN_TRANSACTIONS_CROWDED_MAX,
@@ -55,8 +61,8 @@ impl LocalReplica {
             }
             _ => {}
         }
-        let Markers { last, purges, .. } = &leading.markers;
-        Ok(Some(Guard {
+        let LastMarkers { last, purges, .. } = &leading.markers;
+        Ok(Some(EnlistGuard {
             leader_epoch: leading.leader.leader_epoch(),
             last_marker: (*purges, last.get(&producer.id).map(|marker| marker.end_offset)),
             coordinator_epoch: state.map_or(-1, |state| state.coordinator_epoch),
@@ -65,39 +71,37 @@ impl LocalReplica {
 }
 
 impl Replicas {
-    /// See [`LocalReplica::guard`].
-    pub(crate) fn guard(&self, id: PartitionId, producer: Producer) -> Result<Option<Guard>, ProduceError> {
+    /// Calls [`LocalReplica::guard`] on the partition's replica.
+    pub(crate) fn guard(&self, id: PartitionId, producer: Producer) -> Result<Option<EnlistGuard>, ProduceError> {
         self.table().get(id).ok_or(ProduceError::NotLeader)?.guard(producer)
     }
 
-    /// Appends a marker, unless it is a copy of an earlier one. Returns its offset if it is new, and the wait for its replicas.
+    /// Appends a transaction's commit or abort marker, unless it is a copy of an earlier one. Returns the marker's
+    /// offset if it is new, and a future that waits until it is replicated.
     pub(crate) fn write_marker(
         &self,
         call: &WriteMarker,
     ) -> Result<(Option<i64>, impl Future<Output = Result<(), ProduceError>> + use<>), ProduceError> {
         let WriteMarker { partition: id, leader_epoch, mut marker, .. } = *call;
-        let wait = |end_offset| self.until_replicated(id, leader_epoch, end_offset, Awaited::Written);
+        let wait = |end_offset| self.until_replicated(id, leader_epoch, end_offset, WaitPurpose::AckSingleWrite);
         let origin = call.prepare_offset.map(|offset| (marker.coordinator_epoch, offset));
-        let (last, state, marker_offset) = {
-            let replica = &*self.led(id, Some(leader_epoch)).map_err(|_| ProduceError::NotLeader)?;
-            let Role::Leader(leading) = &replica.role else { return Err(ProduceError::NotLeader) };
-            if replica.log.config().is_importing {
-                return Err(ProduceError::Importing);
-            }
-            let (producers, producer) = (replica.log.producers(), marker.producer.id);
-            (
-                leading.markers.last.get(&producer).copied(),
-                producers.state(producer),
-                producers.last_marker_offset(producer),
-            )
-        };
+        let replica = self.led(id, Some(leader_epoch)).map_err(|_| ProduceError::NotLeader)?;
+        let Role::Leader(leading) = &replica.role else { return Err(ProduceError::NotLeader) };
+        if replica.log.config().is_importing {
+            return Err(ProduceError::Importing);
+        }
+        let last = leading.markers.last.get(&marker.producer.id).copied();
+        let state = replica.log.producers().state(marker.producer.id);
+        let marker_offset = replica.log.producers().last_marker_offset(marker.producer.id);
+        // The append and the wait below borrow the table again.
+        drop(replica);
         if let Some(last) = last.filter(|last| origin.is_some() && origin <= last.origin) {
             return Ok((None, wait(last.end_offset)));
         }
-        check(call, state)?;
+        check_epochs(call, state)?;
         if call.prepare_offset.is_none() {
             if state.is_none_or(|state| state.open_since.is_none()) {
-                // The tool repeats an abort whose answer was lost.
+                // The transaction is not open, so an operator's tool repeats an abort whose answer was lost.
                 return Ok((None, wait(marker_offset.ok_or(ProduceError::InvalidTransactionState)? + 1)));
             }
             // An operator's epoch must not fence the coordinator, whose markers would then be refused for ever.
@@ -116,9 +120,11 @@ impl Replicas {
     }
 }
 
-fn check(call: &WriteMarker, state: Option<ProducerState>) -> Result<(), ProduceError> {
+/// Refuses a marker from an outdated coordinator, or with a producer epoch that does not fit the producer's state.
+fn check_epochs(call: &WriteMarker, state: Option<ProducerState>) -> Result<(), ProduceError> {
     let is_open = state.as_ref().is_some_and(|state| state.open_since.is_some());
-    let (Some(state), epoch) = (state, call.marker.producer.epoch) else { return Ok(()) };
+    let Some(state) = state else { return Ok(()) };
+    let epoch = call.marker.producer.epoch;
     if call.marker.coordinator_epoch < state.coordinator_epoch {
         return Err(ProduceError::CoordinatorFenced);
     }
@@ -129,12 +135,14 @@ fn check(call: &WriteMarker, state: Option<ProducerState>) -> Result<(), Produce
     if is_stale || fences { Err(ProduceError::InvalidProducerEpoch) } else { Ok(()) }
 }
 
-impl Markers {
+impl LastMarkers {
+    /// Stores a producer's last marker. Whenever the map has doubled, this drops the producers that fail `is_known`.
     fn remember(&mut self, producer: ProducerId, marker: LastMarker, is_known: impl Fn(ProducerId) -> bool) {
         const PURGED_MIN: usize = 1024;
-        if self.last.len() >= PURGED_MIN.max(2 * self.kept) {
+        if self.last.len() >= PURGED_MIN.max(2 * self.kept_by_last_purge) {
             self.last.retain(|producer, _| is_known(*producer));
-            (self.purges, self.kept) = (self.purges + 1, self.last.len());
+            self.purges += 1;
+            self.kept_by_last_purge = self.last.len();
         }
         self.last.insert(producer, marker);
     }

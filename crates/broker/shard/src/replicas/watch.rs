@@ -1,41 +1,65 @@
 //! Lets subscriptions and share groups wait for more records, without polling: the high watermark wakes them.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
-use mesh::message::{Isolation, Slot};
+use mesh::message::Slot;
 use model::PartitionId;
 use replication::FetchTicket;
 use runtime::local::Notify;
+use slab::Slab;
 
-use super::subscriptions::Changed;
-use super::{LocalReplica, Replicas};
+use super::Replicas;
+use super::subscriptions::WokenSubscriptions;
 
-/// What a replica wakes when its offsets move or its role ends.
-pub(crate) enum Waiter {
+/// A task or a subscription that a replica wakes when its offsets move or its role ends.
+pub(crate) enum OffsetWaiter {
     Task(Rc<Notify>),
-    Subscription(Rc<Changed>, Slot),
+    Subscription(Rc<WokenSubscriptions>, Slot),
 }
 
-impl Waiter {
+impl OffsetWaiter {
     pub(super) fn wake(&self) {
         match self {
-            Waiter::Task(moved) => moved.notify(),
-            Waiter::Subscription(changed, slot) => changed.add(*slot),
+            OffsetWaiter::Task(moved) => moved.notify(),
+            OffsetWaiter::Subscription(woken, slot) => woken.add(*slot),
         }
     }
 
-    pub(super) fn is(&self, other: &Waiter) -> bool {
+    /// Whether both values stand for the same task or subscription.
+    pub(super) fn is(&self, other: &OffsetWaiter) -> bool {
         match (self, other) {
-            (Waiter::Task(one), Waiter::Task(other)) => Rc::ptr_eq(one, other),
-            (Waiter::Subscription(one, slot), Waiter::Subscription(other, same)) => {
+            (OffsetWaiter::Task(one), OffsetWaiter::Task(other)) => Rc::ptr_eq(one, other),
+            (OffsetWaiter::Subscription(one, slot), OffsetWaiter::Subscription(other, same)) => {
                 Rc::ptr_eq(one, other) && slot == same
             }
-            (Waiter::Task(_) | Waiter::Subscription(..), _) => false,
+            (OffsetWaiter::Task(_) | OffsetWaiter::Subscription(..), _) => false,
         }
     }
 }
 
-/// A task that is registered with a leader. Dropping this ends the registration.
+/// The waiters that are registered with leaders. A leader knows a waiter only by its ticket.
+#[derive(Default)]
+pub(super) struct Watches(RefCell<Slab<OffsetWaiter>>);
+
+impl Watches {
+    pub(super) fn insert(&self, waiter: OffsetWaiter) -> FetchTicket {
+        FetchTicket(self.0.borrow_mut().insert(waiter) as u64)
+    }
+
+    /// Wakes the waiter with this ticket, unless it has been removed.
+    pub(super) fn wake(&self, ticket: FetchTicket) {
+        if let Some(waiter) = self.0.borrow().get(ticket.0 as usize) {
+            waiter.wake();
+        }
+    }
+
+    fn remove(&self, ticket: FetchTicket) -> OffsetWaiter {
+        self.0.borrow_mut().remove(ticket.0 as usize)
+    }
+}
+
+/// A task's registration with a leader, which ends when this value is dropped.
 struct Watch<'a> {
     replicas: &'a Replicas,
     partition: PartitionId,
@@ -51,7 +75,7 @@ impl Drop for Watch<'_> {
 impl Replicas {
     /// Notifies `moved` whenever the offsets of a leader move or its role ends, for as long as `work` runs.
     pub(crate) async fn watching<T>(&self, id: PartitionId, moved: Rc<Notify>, work: impl Future<Output = T>) -> T {
-        let ticket = FetchTicket(self.watches.borrow_mut().insert(Waiter::Task(moved)) as u64);
+        let ticket = self.watches.insert(OffsetWaiter::Task(moved));
         if let Some(leading) = self.table_mut().leading(id) {
             leading.leader.on_fetch_parked(ticket);
         }
@@ -59,22 +83,11 @@ impl Replicas {
         work.await
     }
 
-    pub(super) fn end_watch(&self, id: PartitionId, ticket: FetchTicket) -> Waiter {
+    /// Ends the registration with this ticket, and returns its waiter.
+    pub(super) fn end_watch(&self, id: PartitionId, ticket: FetchTicket) -> OffsetWaiter {
         if let Some(leading) = self.table_mut().leading(id) {
             leading.leader.on_fetch_left(ticket);
         }
-        self.watches.borrow_mut().remove(ticket.0 as usize)
-    }
-
-    /// The first offset that a consumer may not read. A follower goes by its own high watermark.
-    pub(crate) fn readable_end(&self, replica: &LocalReplica, isolation: Isolation) -> i64 {
-        let high_watermark = replica.role.offsets().high_watermark().0;
-        match isolation {
-            Isolation::ReadUncommitted => high_watermark,
-            // After a crash, the log may begin below the tier's local start again, until it is trimmed.
-            Isolation::ReadCommitted => {
-                replica.log.last_stable_offset(high_watermark).max(replica.local_start_offset())
-            }
-        }
+        self.watches.remove(ticket)
     }
 }

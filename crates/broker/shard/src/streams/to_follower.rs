@@ -39,7 +39,7 @@ pub(crate) struct StreamToFollower {
     /// Wakes the task that confirms `safe` reads: there are questions, or the stream has ended.
     pub(crate) wake_confirmer: Notify,
     pub(crate) is_over: Cell<bool>,
-    /// Tells the sender that offsets wait for a frame.
+    /// Tells the sending task that a new high watermark or log start waits to be sent.
     offsets_moved: Notify,
 }
 
@@ -64,7 +64,7 @@ impl Window {
 
 #[derive(Default)]
 pub(crate) struct State {
-    pub(crate) open: Map<PartitionId, Progress>,
+    pub(crate) open: Map<PartitionId, SendProgress>,
     pub(crate) notices: VecDeque<(PartitionId, Notice)>,
     /// The partitions that have unsent records.
     pub(crate) ready: VecDeque<PartitionId>,
@@ -117,9 +117,9 @@ pub(crate) struct Cursor {
     pub(crate) in_flight_bytes: usize,
 }
 
-/// A partition with a session on the stream.
+/// How far the records of one partition have been sent to the follower in its current session.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub(crate) struct SendProgress {
     pub(crate) cursor: Cursor,
     /// End offset and size of each unacknowledged chunk, oldest first.
     sent: VecDeque<(i64, usize)>,
@@ -166,8 +166,8 @@ impl StreamToFollower {
         }
     }
 
-    /// A partition's high watermark or log start has moved. The follower is told at once if clients may wait for that:
-    /// its consumers, or the one whose DeleteRecords has trimmed the log.
+    /// Queues a partition's new high watermark or log start for the follower. The follower is told at once if a client
+    /// may wait for that: a consumer that reads from the follower, or a client whose DeleteRecords has trimmed the log.
     pub(crate) fn on_moved(&self, id: PartitionId, is_trimmed: bool) {
         let state = &mut *self.state.borrow_mut();
         let Some(progress) = state.open.get_mut(&id) else { return };
@@ -213,8 +213,9 @@ impl StreamToFollower {
         self.wake_sender.notify();
     }
 
-    /// Called only by the sender. Every frame carries the moved offsets of all partitions, so those get a frame of their
-    /// own only on a quiet stream. On a busy one the timer is dropped before it wakes the shard.
+    /// Waits until the sending task must send a frame. Every frame carries the changed offsets of all partitions, so
+    /// offsets get a frame of their own only if the stream stays quiet for a while. On a busy stream the timer is
+    /// dropped before it wakes the shard.
     pub(crate) async fn until_frame_is_due(&self, rt: &Rt) {
         let stays_quiet = async {
             while self.state.borrow().moved.is_empty() {
@@ -260,7 +261,7 @@ impl StreamToFollower {
                 state.notices.push_back((id, Notice::Producers(cursor)));
             }
             // The follower must get the high watermark, even if there is nothing else to send.
-            let progress = Progress {
+            let progress = SendProgress {
                 cursor,
                 sent: VecDeque::new(),
                 is_ready: true,
@@ -294,7 +295,7 @@ impl StreamToFollower {
     /// Waits until the follower has acknowledged the records below `end_offset`. If the session ends meanwhile, this
     /// may not return.
     pub(crate) async fn acknowledged(&self, id: PartitionId, session: u32, end_offset: i64) {
-        let is_in_flight = |progress: &mut Progress| {
+        let is_in_flight = |progress: &mut SendProgress| {
             progress.cursor.next_offset < end_offset || progress.sent.front().is_some_and(|(end, _)| *end <= end_offset)
         };
         while self.state.borrow_mut().at(id, session).is_some_and(is_in_flight) {
@@ -338,7 +339,7 @@ impl State {
     }
 
     /// Returns the partition's send state if `session` is its current session.
-    pub(crate) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut Progress> {
+    pub(crate) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut SendProgress> {
         self.open.get_mut(&id).filter(|progress| progress.cursor.session == session)
     }
 
@@ -420,14 +421,14 @@ impl State {
         self.in_flight_bytes += bytes;
     }
 
-    fn forget(&mut self, id: PartitionId) -> Option<Progress> {
+    fn forget(&mut self, id: PartitionId) -> Option<SendProgress> {
         let progress = self.open.remove(&id)?;
         self.in_flight_bytes -= progress.cursor.in_flight_bytes;
         Some(progress)
     }
 }
 
-impl Progress {
+impl SendProgress {
     /// Removes the data that this ack covers, and returns its size in bytes.
     fn on_ack(&mut self, flushed_end_offset: i64) -> usize {
         let mut bytes = 0;

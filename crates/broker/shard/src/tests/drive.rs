@@ -1,4 +1,4 @@
-//! Many shards on one drive.
+//! Tests how the flush cycles and reads of many shards share one drive.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -70,16 +70,16 @@ impl Machine {
     }
 }
 
-/// One second of a settled load.
+/// What was measured during one second, after the load had become steady.
 #[derive(Debug)]
 struct Outcome {
     cycles: usize,
     median_cycle: Duration,
-    /// The readers' part of the drive's bytes.
+    /// The fraction of the drive's bytes that readers got.
     read_share: f64,
 }
 
-/// Each of the `producing` shards wants 200 cycles a second.
+/// Simulates a load on one drive, in which each of the `producing` shards wants 200 flush cycles a second.
 fn load(model: Model, producing: usize, cycle_bytes: usize, readers: usize) -> Outcome {
     let rig = Rig::empty(1);
     let rt = &rig.shard.cx.rt;

@@ -12,7 +12,7 @@ use storage::disk::SimDiskOptions;
 
 use super::rig::{Rig, id};
 use crate::log_dir::FlushCycles;
-use crate::replicas::Awaited;
+use crate::replicas::WaitPurpose;
 
 const CYCLE_TIME: Duration = Duration::from_micros(300);
 const WAIT_MAX: Duration = Duration::from_micros(100);
@@ -76,7 +76,7 @@ fn a_commit_does_not_wait_for_a_second_batch_of_its_transaction() {
         let (replicas, begun) = (&rig.shard.replicas, rig.now_ns());
         let epoch = replicas.table().get(id(0)).expect("it is open").role.leader_epoch();
         let end = replicas.append_own(id(0), epoch, &record().build()).expect("it leads").end;
-        rig.run(replicas.until_replicated(id(0), epoch, end, Awaited::Written)).expect("it is flushed");
+        rig.run(replicas.until_replicated(id(0), epoch, end, WaitPurpose::AckSingleWrite)).expect("it is flushed");
         Duration::from_nanos(rig.now_ns() - begun)
     };
     (0..100).for_each(|_| rig.produce(0, 10));
@@ -85,7 +85,7 @@ fn a_commit_does_not_wait_for_a_second_batch_of_its_transaction() {
     let producer = Producer { id: ProducerId(7), epoch: 0 };
     let first = record().in_transaction(producer).producer(producer.id, producer.epoch, 0);
     let reply = rig.begin_append_in(0, first, Some(InTransaction { id: "shop".into(), is_v2: true }));
-    rig.shard.replicas.newcomers.take().iter().for_each(|it| rig.shard.replicas.on_enlisted(it, Ok(())));
+    rig.shard.replicas.produces.enlist_requests.take().iter().for_each(|it| rig.shard.replicas.on_enlisted(it, Ok(())));
     assert!(rig.run(reply).expect("it runs")[0].is_ok());
     let after_first_batch = commit();
     assert!(after_first_batch + WAIT_MAX < after_produce, "{after_first_batch:?} and {after_produce:?}");

@@ -13,7 +13,7 @@ use super::rig::{Rig, id};
 
 const LOGS: i32 = 40;
 
-/// Each log has a record that is only in the journal.
+/// Makes a shard in which each log has a record that is only in the journal.
 fn journalled_rig() -> Rig {
     let rig = Rig::new(LOGS);
     while owed(&rig) < LOGS {
@@ -49,7 +49,8 @@ fn begin_move(rig: &Rig, broker: i32) -> OneshotReceiver<()> {
 fn quiet_logs_write_back_within_a_minute_or_when_a_task_waits() {
     let rig = journalled_rig();
     rig.pass(Duration::from_secs(10));
-    let (shard, before) = (rig.shard.clone(), owed(&rig));
+    let shard = rig.shard.clone();
+    let before = owed(&rig);
     assert!(before >= LOGS * 3 / 4, "{before}");
     let waiting = shard.replicas.table().iter().find(|it| it.log.is_owed(None)).expect("most are").id;
     rig.run(async move { shard.logs.complete_files(waiting).await });

@@ -51,7 +51,7 @@ fn tails_grow_into_free_memory_while_consumers_miss_them() {
     assert!(misses(0) > 0);
     assert_eq!(misses(1), 0);
     (0..400).for_each(|_| _ = replicas.on_memory_left(left(7 * GIB)));
-    assert!(replicas.tail_bytes() <= TAIL_BYTES_PER_SHARD_MAX / 4 * 3, "unneeded growth goes");
+    assert!(replicas.log_memory.tail_bytes() <= TAIL_BYTES_PER_SHARD_MAX / 4 * 3, "unneeded growth goes");
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn log_tails_share_one_memory_budget_and_idle_logs_hold_almost_none() {
     rig.pass(Duration::from_secs(700));
     let memory = rig.memory_bytes();
     assert!(memory.iter().all(|bytes| *bytes <= 32 << 10), "{:?}", memory.iter().max());
-    assert_eq!(rig.shard.replicas.tail_bytes(), 0, "nothing beyond a block each");
+    assert_eq!(rig.shard.replicas.log_memory.tail_bytes(), 0, "nothing beyond a block each");
     rig.produce(0, 20_000);
 }
 
@@ -88,7 +88,7 @@ fn log_tails_share_one_memory_budget_and_idle_logs_hold_almost_none() {
 fn tails_shrink_while_the_machine_is_short_of_memory() {
     let rig = Rig::new(16);
     (0..10).for_each(|_| (0..16).for_each(|partition| rig.produce(partition, 300_000)));
-    let tails = || rig.shard.replicas.tail_bytes();
+    let tails = || rig.shard.replicas.log_memory.tail_bytes();
     assert!(tails() > TAIL_BYTES_PER_SHARD_MAX / 2, "{}", tails());
     rig.shard.replicas.on_memory_left(left(GIB));
     assert!(tails() > TAIL_BYTES_PER_SHARD_MAX / 2, "there is enough");

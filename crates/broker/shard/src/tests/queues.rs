@@ -169,7 +169,7 @@ fn a_transaction_that_commits_during_the_load_is_not_skipped() {
     let batch = BatchBuilder::new(0).with(NewRecord::value(b"job")).in_transaction(producer);
     let transaction = Some(InTransaction { id: "shop".into(), is_v2: false });
     let appended = rig.begin_append_in(0, batch.producer(producer.id, producer.epoch, 0), transaction);
-    rig.shard.replicas.newcomers.take().iter().for_each(|it| rig.shard.replicas.on_enlisted(it, Ok(())));
+    rig.shard.replicas.produces.enlist_requests.take().iter().for_each(|it| rig.shard.replicas.on_enlisted(it, Ok(())));
     assert!(rig.run(appended).unwrap()[0].is_ok());
     assert_eq!(rig.take(0, 99), []);
 

@@ -111,7 +111,7 @@ impl<'a> Job<'a> {
             leader_epoch: replica.role.leader_epoch(),
             log: limits.map(|_| replica.log.outline(offsets.high_watermark().0, now_ms)).unwrap_or_default(),
             log_start_offset: offsets.log_start().0,
-            last_stable_offset: tiering.replicas.readable_end(replica, Isolation::ReadCommitted),
+            last_stable_offset: replica.readable_end(Isolation::ReadCommitted),
             limits,
             uploads: config.tiering.is_some_and(|it| it.copies),
             deletes_inherited: config.deletes_inherited,

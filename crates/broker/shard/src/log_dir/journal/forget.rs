@@ -13,11 +13,12 @@ use super::{Journalling, Stage};
 use crate::log_dir::{LogDir, NotOpened};
 
 impl Journalling {
-    /// Entries with a lower number than this are never replayed.
+    /// The number of the first journal entry that a restart might still replay.
     fn forgotten_below(&self) -> u64 {
         self.cleared_below.max(self.made().map_or(0, Journal::overwritten_below)).max(1)
     }
 
+    /// Forgets the departed replicas whose journal entries can no longer be replayed.
     pub(super) fn prune_departed(&mut self) {
         let forgotten_below = self.forgotten_below();
         self.departed.retain(|_, number| *number >= forgotten_below);
@@ -25,12 +26,13 @@ impl Journalling {
 }
 
 impl LogDir {
-    /// A log whose newest entry has this number is closed, and its directory is about to be given up.
+    /// Notes that a replica leaves this directory. `number` is that of its newest journal entry.
     pub(crate) fn on_departed(&self, id: PartitionId, number: u64) {
         self.journal.borrow_mut().departed.insert(id, number);
     }
 
-    /// Called before a log is opened: no batch of the partition's earlier replica may be replayed into it.
+    /// Makes sure that no batch of the partition's earlier replica in this directory is ever replayed. Called before
+    /// the partition's log is opened again.
     pub(crate) async fn forget_departed(&self, id: PartitionId) -> Result<(), NotOpened> {
         let Some(number) = self.journal.borrow().departed.get(&id).copied() else { return Ok(()) };
         self.forget_journalled(number).await
@@ -46,7 +48,8 @@ impl LogDir {
         if is_forgotten || self.cx.config.injected.log.replay_what_was_cut {
             return Ok(());
         }
-        // The quiet logs may be thousands, so the busy ones keep the journal meanwhile.
+        // First let the logs without recent writes write back. They may be thousands, so the journal stays open for the
+        // busy logs meanwhile.
         while self.planner.borrow_mut().write_backs.ask_quiet() && self.cx.rt.now() < until && !self.cx.is_stopping() {
             self.cycles.wake();
             self.next_write_back().await;
@@ -81,7 +84,8 @@ impl LogDir {
         self.planner.borrow_mut().write_backs.stop_asking_all();
     }
 
-    /// Also returns after a while, because the last log that needed the journal may be closed without writing back.
+    /// Waits until a group of logs has written back, or for a short time at most. The limit is needed because the last
+    /// log that needs the journal may be closed without writing back.
     async fn next_write_back(&self) {
         or(self.written_back.next(), self.cx.rt.sleep(limits::TRUNCATE_BACKOFF.longest())).await;
     }

@@ -1,37 +1,40 @@
-//! Chooses the quiet logs that write back in a round of housekeeping. A log is quiet if it has added nothing to the
-//! journal since the previous round.
+//! Chooses the quiet logs that write back in a round of housekeeping, that is, copy their records from the journal to
+//! their own files. A log is quiet if it has added nothing to the journal since the previous round.
 //!
 //! *Why* quiet logs wait for up to a minute: each write-back then takes several records.
-//! *Why* some write back in every round: logs that got their records together would otherwise be due together.
-//! *Why* only so many wait: their records stay in memory, and a stop or a truncation must write them all.
-//! *Why* those that have waited longest keep their places: if logs get records in turn and newcomers pushed the others
-//! out, no log would wait long enough for its next record.
+//! *Why* some logs write back in every round: logs that got their records together would otherwise be due together.
+//! *Why* the number of waiting logs is limited: their records stay in memory, and a stop or a truncation must write
+//! them all.
+//! *Why* the logs that have waited longest may go on waiting: if logs get records in turn and newly quiet logs pushed
+//! the others out, no log would wait long enough for its next record.
 
 use std::collections::VecDeque;
 
 use model::PartitionId;
 use storage::log::Unwritten;
 
-/// A minute, in rounds.
+/// The most rounds of housekeeping that a quiet log waits before it writes back. They take a minute.
 const ROUNDS_MAX: usize = 30;
-/// The most logs that wait in a directory, over all shards. A slow drive writes them back in under two seconds.
+/// The most quiet logs in a directory, over all shards, that may postpone their write-back. A slow drive writes that
+/// many back in under two seconds.
 const WAITING_LOGS_MAX: usize = 4096;
-/// The waiting records take at most one of this many parts of a journal file. Their chunks, which may be half empty,
-/// then stay within the journal's memory.
-const FILE_PARTS: u64 = 4;
+/// The records that wait for a write-back may take the size of a journal file divided by this number. Their buffers,
+/// which may be half empty, then stay within the journal's memory.
+const JOURNAL_FILE_DIVISOR: u64 = 4;
 
-/// How much may wait in one journal.
+/// How many quiet logs of one journal may postpone their write-back, and with how many bytes in all.
 #[derive(Clone, Copy)]
-pub(crate) struct Allowance {
+pub(crate) struct QuietAllowance {
     logs: usize,
     bytes: usize,
 }
 
-impl Allowance {
-    pub(crate) fn new(file_bytes: u64, shards: usize) -> Allowance {
-        Allowance { logs: WAITING_LOGS_MAX / shards, bytes: (file_bytes / FILE_PARTS) as usize }
+impl QuietAllowance {
+    pub(crate) fn new(file_bytes: u64, shards: usize) -> QuietAllowance {
+        QuietAllowance { logs: WAITING_LOGS_MAX / shards, bytes: (file_bytes / JOURNAL_FILE_DIVISOR) as usize }
     }
 
+    /// Subtracts one log with this many bytes, if there is room for it. Returns whether there was.
     fn take(&mut self, bytes: usize) -> bool {
         let has_room = self.logs > 0 && self.bytes >= bytes;
         if has_room {
@@ -42,24 +45,27 @@ impl Allowance {
     }
 }
 
+/// A log that has records only in the journal, and has added none since the previous round of housekeeping.
 pub(super) struct QuietLog {
     pub(super) id: PartitionId,
-    /// For how many rounds its own file has lacked records.
+    /// For how many rounds of housekeeping the log's own file has lacked records.
     pub(super) rounds: usize,
     pub(super) unwritten: Unwritten,
 }
 
+/// The quiet logs of a journal, divided into those that write back now and those that wait for a later round.
 #[derive(Default)]
-pub(super) struct Quiet {
+pub(super) struct QuietLogs {
     pub(super) due: VecDeque<PartitionId>,
     pub(super) waiting: VecDeque<PartitionId>,
 }
 
-impl Quiet {
-    pub(super) fn divide(mut logs: Vec<QuietLog>, mut allowance: Allowance) -> Quiet {
+impl QuietLogs {
+    /// Decides which logs write back in this round. Logs that hold up other work come first.
+    pub(super) fn divide(mut logs: Vec<QuietLog>, mut allowance: QuietAllowance) -> QuietLogs {
         logs.sort_by_key(|log| std::cmp::Reverse(log.rounds));
         let due_min = logs.len().div_ceil(ROUNDS_MAX);
-        let mut quiet = Quiet::default();
+        let mut quiet = QuietLogs::default();
         for (rank, QuietLog { id, rounds, unwritten }) in logs.into_iter().enumerate() {
             if unwritten.is_awaited || unwritten.is_pressing {
                 quiet.due.push_front(id);

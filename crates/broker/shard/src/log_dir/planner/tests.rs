@@ -109,10 +109,10 @@ fn quiet_logs_wait_within_their_allowance_unless_they_are_needed() {
             rounds: 10 - number as usize,
             unwritten: Unwritten { bytes: 64 << 10, is_pressing: pressing == Some(number), ..Unwritten::default() },
         };
-        numbers(quiet::Quiet::divide((0..7).map(log).collect(), allowance).due.into())
+        numbers(quiet::QuietLogs::divide((0..7).map(log).collect(), allowance).due.into())
     };
-    assert_eq!(due(Allowance::new(32 << 20, 1), None), [0]);
-    assert_eq!(due(Allowance::new(32 << 20, 1), Some(3)), [3, 0]);
-    assert_eq!(due(Allowance::new(1 << 20, 1), None), [0, 5, 6]);
-    assert_eq!(due(Allowance::new(32 << 20, 1024), None), [0, 5, 6]);
+    assert_eq!(due(QuietAllowance::new(32 << 20, 1), None), [0]);
+    assert_eq!(due(QuietAllowance::new(32 << 20, 1), Some(3)), [3, 0]);
+    assert_eq!(due(QuietAllowance::new(1 << 20, 1), None), [0, 5, 6]);
+    assert_eq!(due(QuietAllowance::new(32 << 20, 1024), None), [0, 5, 6]);
 }

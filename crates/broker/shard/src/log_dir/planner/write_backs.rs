@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use model::{Monotonic, PartitionId};
 use storage::log::Unwritten;
 
-use super::quiet::{Allowance, Quiet, QuietLog};
+use super::quiet::{QuietAllowance, QuietLog, QuietLogs};
 
 /// A write-back is due when the log's own file lacks this much. Each one costs a commit of the file system's journal,
 /// and delays the next flush by the time that its bytes take.
@@ -30,18 +30,18 @@ pub(crate) struct WriteBacks {
     /// When the group in flight was planned.
     pub(crate) begun: Option<Monotonic>,
     credit_bytes: isize,
-    /// The logs whose own files lack records of the journal, or have lacked some since the last search; each with the
-    /// round of housekeeping in which that began.
-    owed: BTreeMap<PartitionId, usize>,
-    /// Logs that the journal waits for, as of the last search.
-    found: VecDeque<PartitionId>,
-    /// Logs that a task waits for.
+    /// The logs whose own files may lack records of the journal, each with the round of housekeeping in which that
+    /// began.
+    lacking_since: BTreeMap<PartitionId, usize>,
+    /// The logs that must write back before the journal can reuse or clear its files, as of the last search.
+    holding_up_journal: VecDeque<PartitionId>,
+    /// The logs whose write-back a task waits for.
     asked: BTreeSet<PartitionId>,
     are_all_asked: bool,
-    quiet: Quiet,
+    quiet: QuietLogs,
     round: usize,
-    /// The next entry's number when housekeeping last checked.
-    seen_number: u64,
+    /// The number that the journal's next entry had in the previous round of housekeeping.
+    next_entry_at_last_round: u64,
 }
 
 impl WriteBacks {
@@ -49,9 +49,9 @@ impl WriteBacks {
         self.credit_bytes += CREDIT_PER_BYTE * bytes as isize;
     }
 
-    /// The journal has records that the log's own files lack.
+    /// Notes that the journal has records that the log's own files lack.
     pub(crate) fn on_owed(&mut self, id: PartitionId) {
-        self.owed.insert(id, self.round);
+        self.lacking_since.insert(id, self.round);
     }
 
     pub(crate) fn ask(&mut self, id: PartitionId) {
@@ -68,30 +68,31 @@ impl WriteBacks {
         self.are_all_asked = false;
     }
 
-    /// Makes all quiet logs due. Returns whether any has yet to join a group.
+    /// Makes all quiet logs due for a write-back. Returns whether any of them has yet to begin its write-back.
     pub(crate) fn ask_quiet(&mut self) -> bool {
         self.quiet.due.append(&mut self.quiet.waiting);
         !self.quiet.due.is_empty()
     }
 
-    /// Makes some of the logs due that have added nothing to the journal since the last call.
+    /// Chooses which of the logs that have added nothing to the journal since the last call write back now.
+    /// `next_number` is that of the journal's next entry.
     pub(crate) fn on_round(
         &mut self,
         next_number: u64,
-        allowance: Allowance,
+        allowance: QuietAllowance,
         unwritten: impl Fn(PartitionId) -> Unwritten,
     ) {
-        let seen_number = std::mem::replace(&mut self.seen_number, next_number);
+        let next_entry_at_last_round = std::mem::replace(&mut self.next_entry_at_last_round, next_number);
         self.round += 1;
         let mut logs = Vec::new();
-        self.owed.retain(|&id, since| {
+        self.lacking_since.retain(|&id, since| {
             let unwritten = unwritten(id);
-            if unwritten.newest_entry.is_some_and(|number| number < seen_number) {
+            if unwritten.newest_entry.is_some_and(|number| number < next_entry_at_last_round) {
                 logs.push(QuietLog { id, rounds: self.round - *since, unwritten });
             }
             unwritten.newest_entry.is_some()
         });
-        self.quiet = Quiet::divide(logs, allowance);
+        self.quiet = QuietLogs::divide(logs, allowance);
     }
 
     /// The logs of the next group; none while one is in flight. Logs are due if they have enough to write, which is checked
@@ -115,7 +116,8 @@ impl WriteBacks {
         let is_large = |log: Unwritten| log.bytes >= DUE_BYTES || log.is_pressing;
         let mut large = grown.filter(|id| is_large(unwritten(*id))).fuse();
         while self.credit_bytes > 0 && group.len() < GROUP_LOGS_MAX {
-            let urgent = large.next().or_else(|| self.asked.pop_first()).or_else(|| self.found.pop_front());
+            let urgent =
+                large.next().or_else(|| self.asked.pop_first()).or_else(|| self.holding_up_journal.pop_front());
             let Some(id) = urgent.or_else(|| self.quiet.due.pop_front()) else { break };
             let log = unwritten(id);
             if log.can_write && !group.contains(&id) {
@@ -134,14 +136,15 @@ impl WriteBacks {
             let log = unwritten(*id);
             log.is_awaited || (are_all_asked && log.newest_entry.is_some())
         };
-        // Otherwise a list of logs that are not due any more would hide those that are.
-        while self.found.front().is_some_and(|id| !is_due(id)) {
-            self.found.pop_front();
+        // Drop the logs that are not due any more. The search below runs only if the list is empty, so they would hide
+        // logs that are due.
+        while self.holding_up_journal.front().is_some_and(|id| !is_due(id)) {
+            self.holding_up_journal.pop_front();
         }
-        if self.found.is_empty() && (are_all_asked || is_awaited) {
-            self.owed.retain(|id, _| unwritten(*id).newest_entry.is_some());
-            self.found.extend(self.owed.keys().copied().filter(is_due));
-            self.are_all_asked &= !self.found.is_empty();
+        if self.holding_up_journal.is_empty() && (are_all_asked || is_awaited) {
+            self.lacking_since.retain(|id, _| unwritten(*id).newest_entry.is_some());
+            self.holding_up_journal.extend(self.lacking_since.keys().copied().filter(is_due));
+            self.are_all_asked &= !self.holding_up_journal.is_empty();
         }
     }
 

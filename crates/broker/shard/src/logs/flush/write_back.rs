@@ -15,21 +15,27 @@ use super::{FlushCycle, trust};
 use crate::log_dir::LogDir;
 use crate::logs::Logs;
 
-/// The logs that write back next.
-pub(super) struct DueGroup {
+/// The group of logs that next write their records from the journal to their own files.
+pub(super) struct DueWriteBacks {
     ids: Vec<PartitionId>,
+    /// The group's place in the queue for the drive's budget of background writes.
     pub(super) claim: Claim,
 }
 
-impl DueGroup {
+impl DueWriteBacks {
     pub(super) fn is_admitted(&self) -> bool {
         self.claim.poll_admitted(Waker::noop()).is_ready()
     }
 }
 
 impl Logs {
-    /// Queues the next group for the budget, unless one is in flight.
-    pub(super) fn due_write_backs(&self, dir: &LogDir, grown: impl Iterator<Item = PartitionId>) -> Option<DueGroup> {
+    /// Chooses the next logs to write back, and queues them for the drive's budget. Returns `None` if no log is due, or
+    /// a group is in flight. `grown` names the logs that have added to the journal in this flush cycle.
+    pub(super) fn due_write_backs(
+        &self,
+        dir: &LogDir,
+        grown: impl Iterator<Item = PartitionId>,
+    ) -> Option<DueWriteBacks> {
         if self.is_out_of_time() {
             return None;
         }
@@ -50,10 +56,11 @@ impl Logs {
         // The group is not in flight yet, and the flush loop asks for no other while it holds this one.
         write_backs.begun = None;
         let bytes = ids.iter().map(|id| unwritten(*id).bytes + OPERATION_BYTES).sum();
-        Some(DueGroup { ids, claim: dir.drive.claim(Lane::WriteBack, bytes) })
+        Some(DueWriteBacks { ids, claim: dir.drive.claim(Lane::WriteBack, bytes) })
     }
 
-    pub(super) fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, DueGroup { ids, claim }: DueGroup) {
+    /// Plans the writes of a group that the drive's budget has admitted, and starts the task that executes them.
+    pub(super) fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, DueWriteBacks { ids, claim }: DueWriteBacks) {
         if self.is_out_of_time() {
             return;
         }

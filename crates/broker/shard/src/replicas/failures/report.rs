@@ -10,13 +10,24 @@ use metadata::controller::FailedLog;
 use metadata::request::{self, HandOverDamaged, ReportFailedLogs, ReportLostReplicas, ReportRepairedLogs};
 use model::{LostReplica, StepDown};
 
-use crate::replicas::{ReplicaState, Replicas};
+use crate::context::Context;
+use crate::replicas::Replicas;
 
-impl Replicas {
+/// The task that reports a shard's failures and repairs to the controller.
+pub(crate) struct FailureReporter {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+}
+
+impl FailureReporter {
+    pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> FailureReporter {
+        FailureReporter { cx, replicas }
+    }
+
     /// Runs for as long as the shard lives.
-    pub(crate) async fn report_failures(self: Rc<Self>) {
+    pub(crate) async fn run(self) {
         loop {
-            self.failing.notified().await;
+            self.replicas.failures.report_due.notified().await;
             let mut backoff = limits::FAILED_LOGS_BACKOFF;
             while let Some(is_accepted) = self.send_report().await {
                 self.cx.rt.sleep(backoff.pause()).await;
@@ -27,19 +38,21 @@ impl Replicas {
         }
     }
 
-    /// Returns whether the controller has accepted the report; `None`: there is nothing to report.
+    /// Sends the controller one report, of the most urgent kind that is due. Returns whether the controller has
+    /// accepted it, or `None` if there is nothing to report or the broker is not registered.
     async fn send_report(&self) -> Option<bool> {
-        let (broker, epoch) = (self.cx.me, self.cx.broker_epoch()?);
-        let reply = if let Some(logs) = some_of(self.unreported_logs()) {
+        let broker = self.cx.me;
+        let epoch = self.cx.broker_epoch()?;
+        let reply = if let Some(logs) = for_one_report(self.unreported_logs()) {
             self.cx.ask_controller(ReportFailedLogs { broker, epoch, logs }).await
-        } else if let Some(partitions) = some_of(self.pending_step_downs()) {
+        } else if let Some(partitions) = for_one_report(self.pending_step_downs()) {
             self.cx.ask_controller(request::StepDown { broker, epoch, partitions }).await
-        } else if let Some(replicas) = some_of(self.electable_without_records()) {
+        } else if let Some(replicas) = for_one_report(self.electable_without_records()) {
             self.cx.ask_controller(ReportLostReplicas { broker, epoch, replicas }).await
-        } else if let Some(logs) = some_of(self.pending_hand_overs()) {
+        } else if let Some(logs) = for_one_report(self.pending_hand_overs()) {
             self.cx.ask_controller(HandOverDamaged { broker, epoch, logs }).await
         } else {
-            let logs = some_of(self.unreported_repairs())?;
+            let logs = for_one_report(self.unreported_repairs())?;
             self.cx.ask_controller(ReportRepairedLogs { broker, epoch, logs }).await
         };
         Some(reply == Some(Ok(())))
@@ -47,7 +60,8 @@ impl Replicas {
 
     /// The failed logs that are not offline in the metadata.
     fn unreported_logs(&self) -> Vec<FailedLog> {
-        let (image, failed) = (self.cx.image(), self.states.that(ReplicaState::has_failed));
+        let image = self.cx.image();
+        let failed = self.replicas.states.failed_ids();
         let logs = failed.iter().filter_map(|id| {
             let partition = image.partition(*id)?;
             let is_due = partition.replicas.contains(&self.cx.me) && !partition.offline.contains(&self.cx.me);
@@ -58,7 +72,9 @@ impl Replicas {
 
     /// The repaired logs that are open, but offline in the metadata.
     fn unreported_repairs(&self) -> Vec<FailedLog> {
-        let (image, table, repaired) = (self.cx.image(), self.table(), self.states.that(ReplicaState::is_repaired));
+        let image = self.cx.image();
+        let table = self.replicas.table();
+        let repaired = self.replicas.states.repaired_ids();
         let logs = repaired.iter().filter_map(|id| {
             let partition = image.partition(*id).filter(|_| table.get(*id).is_some())?;
             let log = FailedLog { partition: *id, leader_epoch: partition.leader_epoch };
@@ -67,29 +83,21 @@ impl Replicas {
         logs.collect()
     }
 
-    /// The leaders that still wait for their successors.
     fn pending_step_downs(&self) -> Vec<StepDown> {
-        let (image, steps) = (self.cx.image(), &mut self.failures.borrow_mut().stepping_down);
-        steps.retain(|step| image.partition(step.partition).is_some_and(|it| it.leader_epoch == step.leader_epoch));
-        steps.iter().copied().collect()
+        self.replicas.failures.pending_step_downs(&self.cx.image())
     }
 
-    /// The followers that could be elected although they lack acknowledged records.
     fn electable_without_records(&self) -> Vec<LostReplica> {
-        let (image, table, all) = (self.cx.image(), self.table(), &mut self.failures.borrow_mut().lost);
-        all.retain(|lost| {
-            let Some(partition) = image.partition(lost.partition) else { return false };
-            let Some(leader) = table.leader_in(lost.partition, lost.leader_epoch) else { return false };
-            let flushed_end = leader.replica_status().flushed_end(lost.replica);
-            let has_all = flushed_end.is_some_and(|end| end >= leader.offsets().high_watermark().0);
-            !has_all && (partition.isr.contains(&lost.replica) || partition.elr.contains(&lost.replica))
-        });
-        all.iter().copied().collect()
+        self.replicas.failures.electable_without_records(&self.cx.image(), &self.replicas.table())
+    }
+
+    fn pending_hand_overs(&self) -> Vec<FailedLog> {
+        self.replicas.damage.pending_hand_overs(&self.cx.image())
     }
 }
 
 /// As many items as fit into a report; `None` if there are none.
-fn some_of<T>(mut items: Vec<T>) -> Option<Vec<T>> {
+fn for_one_report<T>(mut items: Vec<T>) -> Option<Vec<T>> {
     items.truncate(limits::FAILED_LOGS_PER_REPORT_MAX);
     (!items.is_empty()).then_some(items)
 }

@@ -7,62 +7,67 @@
 //! *Why*: a client that creates a topic learns its leader from one broker, and may reach that leader a few ms before it
 //! is ready to lead.
 
-use mesh::message::{ProduceError, ProducePart};
+use mesh::message::ProduceError;
 use model::{Monotonic, PartitionId};
-use replication::ProduceTicket;
 
-use super::AppendOptions;
+use super::{IncomingBatch, Produces};
 use crate::replicas::{Replicas, Table};
 
-/// A batch that waits for the leadership.
-pub(super) struct Early {
-    part: ProducePart,
-    ticket: ProduceTicket,
-    options: AppendOptions,
+/// A batch that waits until this shard leads its partition.
+pub(super) struct EarlyBatch {
+    batch: IncomingBatch,
     /// When the batch is refused, if the leadership has not begun by then.
     until: Monotonic,
 }
 
-impl Early {
-    pub(super) fn new(part: ProducePart, ticket: ProduceTicket, options: AppendOptions) -> Early {
-        let until = options.now.after(limits::LEADERSHIP_AWAITED_MAX);
-        Early { part, ticket, options, until }
+impl EarlyBatch {
+    pub(super) fn new(batch: IncomingBatch) -> EarlyBatch {
+        let until = batch.options.now.after(limits::LEADERSHIP_AWAITED_MAX);
+        EarlyBatch { batch, until }
     }
 }
 
-impl Replicas {
+impl Produces {
     /// Does the metadata name this broker as the partition's leader, although this shard does not lead it yet?
     pub(super) fn is_about_to_lead(&self, table: &Table, id: PartitionId) -> bool {
         let is_to_lead = self.cx.image().partition(id).is_some_and(|partition| partition.leader == Some(self.cx.me));
         let leads = table.get(id).is_some_and(|replica| replica.role.serves());
-        is_to_lead && !leads && !self.is_down(id)
+        is_to_lead && !leads && !self.states.is_down(id)
     }
 
-    /// The leadership has begun: appends the batches that have waited for it.
-    pub(crate) fn append_early(&self, id: PartitionId) {
-        let waiting: Vec<Early> =
-            self.produces.borrow_mut().early.extract_if(.., |early| early.part.partition == id).collect();
-        let (now, now_ms) = (self.cx.rt.now(), self.cx.rt.wall_ms());
-        self.update(|table, effects| {
-            for Early { part, ticket, options, .. } in waiting {
-                self.place(table, (part, ticket, AppendOptions { now, now_ms, ..options }), None, effects);
-            }
-        });
-    }
-
-    /// Refuses batches that have waited for too long, or whose partition this shard will not lead.
-    pub(crate) fn refuse_early(&self, now: Monotonic) {
-        let is_over =
-            |early: &mut Early| now >= early.until || !self.is_about_to_lead(&self.table(), early.part.partition);
-        let refused: Vec<Early> = self.produces.borrow_mut().early.extract_if(.., is_over).collect();
-        for Early { part, ticket, .. } in refused {
-            self.refuse_part(&part, ticket, ProduceError::NotLeader);
-        }
+    /// Removes the early batches that meet `is_wanted`, and returns them in the order in which they came.
+    fn take_early(&self, is_wanted: impl Fn(&EarlyBatch) -> bool) -> Vec<IncomingBatch> {
+        self.early.borrow_mut().extract_if(.., |early| is_wanted(early)).map(|early| early.batch).collect()
     }
 
     /// Number of batches that wait until this shard leads their partition.
     #[cfg(test)]
     pub(crate) fn early_batches(&self) -> usize {
-        self.produces.borrow().early.len()
+        self.early.borrow().len()
+    }
+}
+
+impl Replicas {
+    /// Appends the batches that have waited for this shard to lead the partition. Called when the leadership begins.
+    pub(crate) fn append_early(&self, id: PartitionId) {
+        let waiting = self.produces.take_early(|early| early.batch.part.partition == id);
+        let now = self.cx.rt.now();
+        let now_ms = self.cx.rt.wall_ms();
+        self.update(|table, effects| {
+            for mut batch in waiting {
+                batch.resume_at(now, now_ms);
+                self.produces.place(table, batch, None, effects);
+            }
+        });
+    }
+
+    /// Refuses the batches that have waited too long for this shard to lead their partition, or that wait in vain.
+    pub(crate) fn refuse_early(&self, now: Monotonic) {
+        let is_over = |early: &EarlyBatch| {
+            now >= early.until || !self.produces.is_about_to_lead(&self.table(), early.batch.part.partition)
+        };
+        for batch in self.produces.take_early(is_over) {
+            self.produces.refuse(&batch, ProduceError::NotLeader);
+        }
     }
 }

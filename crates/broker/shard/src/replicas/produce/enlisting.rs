@@ -1,23 +1,23 @@
-//! Keeps the first batches of a transaction until its coordinator has confirmed their partition.
+//! Enlists a partition in a transaction: holds the transaction's first batches for the partition until the coordinator
+//! has confirmed that the partition belongs to the transaction.
 //!
-//! *Invariants*: a producer's later batches wait behind them. Each waiting producer has one [`Newcomer`] under way, and
-//! each newcomer is answered. Waiting batches count towards the memory budget of requests.
+//! *Invariants*: a producer's later batches wait behind the held ones. Each waiting producer has one [`EnlistRequest`]
+//! under way, and each request is answered. Waiting batches count towards the memory budget of requests.
 
 use mesh::message::{InTransaction, ProduceError, ProducePart};
 use model::transaction::{EnlistError, Producer};
 use model::{Monotonic, PartitionId};
-use replication::ProduceTicket;
 
-use super::AppendOptions;
-use crate::replicas::{Guard, LocalReplica, Replicas, Table};
+use super::{IncomingBatch, Produces};
+use crate::replicas::{EnlistGuard, LocalReplica, Replicas, Table};
 
-/// A partition that a coordinator must be asked about.
-pub(crate) struct Newcomer {
+/// A request to a transaction's coordinator to confirm that a partition belongs to the transaction.
+pub(crate) struct EnlistRequest {
     pub(crate) partition: PartitionId,
     pub(crate) transaction: InTransaction,
     pub(crate) producer: Producer,
-    pub(crate) guard: Guard,
-    /// When to give up asking.
+    pub(crate) guard: EnlistGuard,
+    /// When to give up asking the coordinator.
     pub(crate) until: Monotonic,
 }
 
@@ -27,45 +27,52 @@ fn producer_of(part: &ProducePart) -> Producer {
 
 impl LocalReplica {
     /// Whether the batch would begin a transaction here that its coordinator has not just `confirmed`.
-    pub(super) fn needs_enlisting(&self, part: &ProducePart, confirmed: Option<&Newcomer>) -> bool {
+    pub(super) fn needs_enlisting(&self, part: &ProducePart, confirmed: Option<&EnlistRequest>) -> bool {
         let producer = producer_of(part);
         let is_confirmed = |guard| confirmed.is_some_and(|it| (it.producer, it.guard) == (producer, guard));
         part.transaction.is_some() && !self.guard(producer).is_ok_and(|guard| guard.is_none_or(is_confirmed))
     }
 }
 
-impl Replicas {
-    /// Keeps a batch that needs enlisting and has its coordinator asked, or refuses the batch.
-    pub(super) fn enlist(&self, table: &Table, (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions)) {
-        let partition = part.partition;
-        let producer = producer_of(&part);
-        let [earliest, latest] = [limits::ENLISTING_MIN, limits::ENLISTING_MAX].map(|it| options.received.after(it));
+impl Produces {
+    /// Holds a batch that would begin a transaction in its partition, and has the transaction's coordinator asked.
+    /// Refuses the batch if its time is up or if the partition cannot take the transaction.
+    pub(super) fn enlist(&self, table: &Table, batch: IncomingBatch) {
+        let partition = batch.part.partition;
+        let producer = producer_of(&batch.part);
+        let options = batch.options;
+        let earliest = options.received.after(limits::ENLISTING_MIN);
+        let latest = options.received.after(limits::ENLISTING_MAX);
         let until = options.deadline.clamp(earliest, latest);
         let guard = table.get(partition).ok_or(ProduceError::NotLeader).and_then(|replica| replica.guard(producer));
-        match guard.map(|guard| guard.zip(part.transaction.clone())) {
+        match guard.map(|guard| guard.zip(batch.part.transaction.clone())) {
             Ok(Some((guard, transaction))) if options.now < until => {
-                self.produces.borrow_mut().expect_commit_after(ticket);
-                self.produces.borrow_mut().held.insert((partition, producer.id), vec![(part, ticket, options)]);
-                self.newcomers.push(Newcomer { partition, transaction, producer, guard, until });
+                self.pending.expect_commit_after(batch.ticket);
+                self.hold(batch);
+                self.enlist_requests.push(EnlistRequest { partition, transaction, producer, guard, until });
             }
-            Ok(_) => self.refuse_part(&part, ticket, ProduceError::NotEnlisted(EnlistError::Unavailable)),
-            Err(error) => self.refuse_part(&part, ticket, error),
+            Ok(_) => self.refuse(&batch, ProduceError::NotEnlisted(EnlistError::Unavailable)),
+            Err(error) => self.refuse(&batch, error),
         }
     }
+}
 
-    /// The coordinator has answered. If a marker has come meanwhile, it is asked again.
-    pub(crate) fn on_enlisted(&self, newcomer: &Newcomer, answer: Result<(), EnlistError>) {
-        let waiting = self.produces.borrow_mut().held.remove(&(newcomer.partition, newcomer.producer.id));
-        let (now, now_ms) = (self.cx.rt.now(), self.cx.rt.wall_ms());
+impl Replicas {
+    /// Appends or refuses the batches that have waited for this answer of a transaction's coordinator. If a marker of
+    /// the producer has come meanwhile, the coordinator is asked again.
+    pub(crate) fn on_enlisted(&self, request: &EnlistRequest, answer: Result<(), EnlistError>) {
+        let waiting = self.produces.take_held(request.partition, request.producer.id);
+        let now = self.cx.rt.now();
+        let now_ms = self.cx.rt.wall_ms();
         self.update(|table, effects| {
-            for (part, ticket, options) in waiting.into_iter().flatten() {
+            for mut batch in waiting {
                 match answer {
-                    Err(error) if producer_of(&part) == newcomer.producer => {
-                        self.refuse_part(&part, ticket, error.into())
+                    Err(error) if producer_of(&batch.part) == request.producer => {
+                        self.produces.refuse(&batch, error.into())
                     }
                     _ => {
-                        let batch = (part, ticket, AppendOptions { now, now_ms, ..options });
-                        self.place(table, batch, answer.is_ok().then_some(newcomer), effects);
+                        batch.resume_at(now, now_ms);
+                        self.produces.place(table, batch, answer.is_ok().then_some(request), effects);
                     }
                 }
             }

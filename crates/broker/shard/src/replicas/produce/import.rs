@@ -15,16 +15,24 @@ use model::LeaderEpoch;
 use records::batch::{self, BatchHeader};
 use replication::Acks;
 
-use super::Awaited;
-use crate::replicas::{LocalReplica, Replicas};
+use super::{Produces, WaitPurpose};
+use crate::replicas::{LocalReplica, Replicas, Table};
 
 impl Replicas {
-    /// Appends the parts before it returns, so that calls keep their order. The future waits for the replicas.
+    /// Appends batches that were copied from another cluster. The appends are done when this function returns, so that
+    /// calls keep their order. The returned future waits until the batches are replicated.
     pub(crate) fn import(&self, call: ShardImport) -> impl Future<Output = Vec<ImportOutcome>> + use<> {
         join_all(call.parts.into_iter().map(|part| {
-            let appended = self.append_import(&part).map(|(leader_epoch, log)| {
-                let led = (part.partition, leader_epoch);
-                (self.until_replicated_by(call.deadline, led, log.end, Awaited::Written), log)
+            let appended = self.produces.append_import(&mut self.table_mut(), &part);
+            let appended = appended.map(|(leader_epoch, log)| {
+                let replicated = self.until_replicated_by(
+                    call.deadline,
+                    part.partition,
+                    leader_epoch,
+                    log.end,
+                    WaitPurpose::AckSingleWrite,
+                );
+                (replicated, log)
             });
             async move {
                 let (replicated, log) = appended?;
@@ -33,10 +41,14 @@ impl Replicas {
             }
         }))
     }
+}
 
-    /// Returns the offsets of the log afterwards.
-    fn append_import(&self, part: &ImportPart) -> Result<(LeaderEpoch, Range<i64>), ImportError> {
-        let (table, now, injected) = (&mut *self.table_mut(), self.cx.rt.now(), &self.cx.config.injected);
+impl Produces {
+    /// Appends the batches of one partition of an import. Returns the leader epoch, and the log's range of offsets
+    /// after the append.
+    fn append_import(&self, table: &mut Table, part: &ImportPart) -> Result<(LeaderEpoch, Range<i64>), ImportError> {
+        let now = self.cx.rt.now();
+        let injected = &self.cx.config.injected;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
         if !replica.log.config().is_importing && !injected.check_import_in_handler {
             return Err(ImportError::NotImporting);
@@ -53,7 +65,8 @@ impl Replicas {
         let skip = |replica: &mut LocalReplica, offsets| {
             batch::gaps(offsets).try_for_each(|(header, gap)| self.write(replica, &gap, &header, now, now_ms).map(drop))
         };
-        let (mut rest, mut next_offset) = (&part.batches[..], part.span.start);
+        let mut rest = &part.batches[..];
+        let mut next_offset = part.span.start;
         while !rest.is_empty() {
             let header = BatchHeader::parse(rest).expect("the handler has checked it");
             if replica.lacks_room_for_transaction(&header) {
@@ -62,7 +75,8 @@ impl Replicas {
             let (batch, after) = rest.split_at(header.batch_bytes);
             skip(replica, next_offset..header.base_offset)?;
             self.write(replica, batch, &header, now, now_ms)?;
-            (rest, next_offset) = (after, header.end_offset());
+            rest = after;
+            next_offset = header.end_offset();
         }
         skip(replica, next_offset..part.span.end)?;
         Ok((replica.role.leader_epoch(), replica.client_offsets()))
@@ -70,12 +84,13 @@ impl Replicas {
 }
 
 impl LocalReplica {
-    /// From the start that clients see to the log end.
+    /// The offsets from the log start that clients see to the log end.
     fn client_offsets(&self) -> Range<i64> {
         self.start_offset()..self.log.offsets().log_end_offset
     }
 
-    /// A producer with an open transaction is never forgotten, so their number bounds the memory.
+    /// Whether the batch would open a transaction beyond the partition's limit. The limit bounds the memory, because a
+    /// producer with an open transaction is never forgotten.
     fn lacks_room_for_transaction(&self, header: &BatchHeader) -> bool {
         let producers = self.log.producers();
         header.is_transactional()

@@ -1,7 +1,7 @@
 //! Compares a producer's batch with the stored batch that has the same sequence numbers.
 //!
-//! *Invariants*: the producer's later batches wait behind it, and each [`Comparison`] is answered. Waiting batches count
-//! towards the memory budget of requests, and no read returns more bytes than its waiting batch has.
+//! *Invariants*: the producer's later batches wait behind it, and each [`BatchComparison`] is answered. Waiting
+//! batches count towards the memory budget of requests, and no read returns more bytes than its waiting batch has.
 //! *Why* the log is read: only an undeleted topic needs this, and checksums in the producer table would cost every topic
 //! memory.
 
@@ -13,14 +13,15 @@ use futures_lite::future::or;
 use mesh::message::{ProduceError, ProducePart};
 use model::{LeaderEpoch, PartitionId};
 use records::batch::{BatchHeader, HEADER_BYTES};
-use replication::ProduceTicket;
 use storage::log::ReadError;
 
-use super::sequence::Original;
-use super::{AppendOptions, FLUSH_WAIT};
+use super::sequence::OriginalMatch;
+use super::{FLUSH_WAIT, IncomingBatch, Produces};
+use crate::context::Context;
 use crate::replicas::Replicas;
 
-pub(crate) struct Comparison {
+/// A producer's batch that must be compared with its *original*: the stored batch with the same sequence numbers.
+pub(super) struct BatchComparison {
     partition: PartitionId,
     header: BatchHeader,
     batch: Bytes,
@@ -28,84 +29,101 @@ pub(crate) struct Comparison {
     offsets: Range<i64>,
 }
 
-type Answer = Result<(LeaderEpoch, Original), ProduceError>;
+/// The result of a comparison, and the leader epoch in which the stored batch was read.
+type ComparisonOutcome = Result<(LeaderEpoch, OriginalMatch), ProduceError>;
 
-impl Replicas {
-    pub(super) fn hold_for_comparison(
-        &self,
-        (part, ticket, options): (ProducePart, ProduceTicket, AppendOptions),
-        offsets: Range<i64>,
-    ) {
-        let ProducePart { partition, header, .. } = part;
-        self.comparisons.push(Comparison { partition, header, batch: part.batch.clone(), offsets });
-        self.produces.borrow_mut().held.insert((partition, header.producer_id), vec![(part, ticket, options)]);
+impl Produces {
+    /// Holds a batch until the [`BatchComparer`] has compared it with the stored batch at `offsets`.
+    pub(super) fn hold_for_comparison(&self, batch: IncomingBatch, offsets: Range<i64>) {
+        let ProducePart { partition, header, .. } = batch.part;
+        self.comparisons.push(BatchComparison { partition, header, batch: batch.part.batch.clone(), offsets });
+        self.hold(batch);
+    }
+}
+
+/// The task that reads stored batches, to tell whether producers' batches are retries of them.
+#[derive(Clone)]
+pub(crate) struct BatchComparer {
+    cx: Rc<Context>,
+    replicas: Rc<Replicas>,
+}
+
+impl BatchComparer {
+    pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> BatchComparer {
+        BatchComparer { cx, replicas }
     }
 
-    /// Runs the comparisons, for as long as the shard lives.
-    pub(crate) async fn compare_originals(self: Rc<Self>) {
+    /// Runs each requested comparison in a task of its own, for as long as the shard lives.
+    pub(crate) async fn run(self) {
+        let comparisons = &self.replicas.produces.comparisons;
         loop {
-            self.comparisons.filled().await;
-            for comparison in self.comparisons.take() {
-                let replicas = self.clone();
+            comparisons.filled().await;
+            for comparison in comparisons.take() {
+                let comparer = self.clone();
                 self.cx.rt.spawn(async move {
                     let give_up = async {
-                        replicas.cx.rt.sleep(FLUSH_WAIT).await;
+                        comparer.cx.rt.sleep(FLUSH_WAIT).await;
                         Err(ProduceError::Storage)
                     };
-                    let answer = or(replicas.read_original(&comparison), give_up).await;
-                    replicas.on_compared(&comparison, answer);
+                    let answer = or(comparer.read_original(&comparison), give_up).await;
+                    comparer.on_compared(&comparison, answer);
                 });
             }
         }
     }
 
-    async fn read_original(&self, comparison: &Comparison) -> Answer {
-        let Comparison { partition, batch, offsets, .. } = comparison;
+    /// Reads the stored batch, and compares the producer's batch with it.
+    async fn read_original(&self, comparison: &BatchComparison) -> ComparisonOutcome {
+        let BatchComparison { partition, batch, offsets, .. } = comparison;
         let (leader_epoch, plan) = {
-            let mut table = self.table_mut();
+            let mut table = self.replicas.table_mut();
             let replica = table.get_mut(*partition).ok_or(ProduceError::NotLeader)?;
             let leader_epoch = replica.role.leader().ok_or(ProduceError::NotLeader)?.leader_epoch();
             (leader_epoch, replica.plan_read(offsets.clone(), 1, true))
         };
         let read = async { plan?.within(batch.len(), offsets.start).execute().await };
         let original = match read.await {
-            Ok(done) if done.withheld_bytes.is_some() => Original::Different,
-            Ok(done) => comparison.with(&done.records.joined()),
-            Err(ReadError::OutOfRange | ReadError::Corrupt { .. }) => Original::Gone,
+            Ok(done) if done.withheld_bytes.is_some() => OriginalMatch::Different,
+            Ok(done) => comparison.compare_with(&done.records.joined()),
+            Err(ReadError::OutOfRange | ReadError::Corrupt { .. }) => OriginalMatch::Gone,
             Err(ReadError::Offline | ReadError::Disk(_)) => return Err(ProduceError::Storage),
         };
         Ok((leader_epoch, original))
     }
 
-    fn on_compared(&self, comparison: &Comparison, answer: Answer) {
-        let waiting = self.produces.borrow_mut().held.remove(&(comparison.partition, comparison.header.producer_id));
+    /// Appends or refuses the batches that have waited for this comparison.
+    fn on_compared(&self, comparison: &BatchComparison, answer: ComparisonOutcome) {
+        let produces = &self.replicas.produces;
+        let waiting = produces.take_held(comparison.partition, comparison.header.producer_id);
         let now = self.cx.rt.now();
         let now_ms = self.cx.rt.wall_ms();
-        if let Ok((_, Original::Same)) = answer {
-            self.produces.borrow_mut().skipped.on_found(comparison.partition, &comparison.header, now);
+        if let Ok((_, OriginalMatch::Same)) = answer {
+            produces.refusals.borrow_mut().on_found(comparison.partition, &comparison.header, now);
         }
-        // The answer is about the first batch alone.
+        // Only the first waiting batch was compared, so the later ones do not get the result.
         let mut original = answer.ok();
-        self.update(|table, effects| {
-            for (part, ticket, options) in waiting.into_iter().flatten() {
-                let options = AppendOptions { now, now_ms, original: original.take(), ..options };
+        self.replicas.update(|table, effects| {
+            for mut batch in waiting {
+                batch.resume_at(now, now_ms);
+                batch.options.original = original.take();
                 match answer {
-                    Ok(_) => self.place(table, (part, ticket, options), None, effects),
-                    Err(error) => self.refuse_part(&part, ticket, error),
+                    Ok(_) => produces.place(table, batch, None, effects),
+                    Err(error) => produces.refuse(&batch, error),
                 }
             }
         });
     }
 }
 
-impl Comparison {
-    /// The CRCs cannot be compared, because they cover the time of the append in a topic with `LogAppendTime`.
-    fn with(&self, stored: &[u8]) -> Original {
+impl BatchComparison {
+    /// Compares the producer's batch with the `stored` one by their records. The CRCs cannot be compared, because they
+    /// cover the time of the append in a topic with `LogAppendTime`.
+    fn compare_with(&self, stored: &[u8]) -> OriginalMatch {
         let is_uncompacted =
             |it: &BatchHeader| it.record_count == self.header.record_count && it.delete_horizon_ms().is_none();
-        let Some(header) = BatchHeader::parse(stored).ok().filter(is_uncompacted) else { return Original::Gone };
+        let Some(header) = BatchHeader::parse(stored).ok().filter(is_uncompacted) else { return OriginalMatch::Gone };
         let is_same =
             header.base_timestamp == self.header.base_timestamp && stored[HEADER_BYTES..] == self.batch[HEADER_BYTES..];
-        if is_same { Original::Same } else { Original::Different }
+        if is_same { OriginalMatch::Same } else { OriginalMatch::Different }
     }
 }

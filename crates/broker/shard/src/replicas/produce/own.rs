@@ -7,26 +7,28 @@ use mesh::Caller;
 use mesh::message::{ProduceError, ShardProduce};
 use model::{LeaderEpoch, Monotonic, PartitionId};
 use records::batch;
+use replication::Acks;
 use replication::produce_waiters::Waiter;
-use replication::{Acks, ProduceTicket};
-use smallvec::smallvec;
 
-use super::{FLUSH_WAIT, PART_BITS, PendingProduce};
+use super::FLUSH_WAIT;
 use crate::replicas::Replicas;
 
-/// What waits for the high watermark.
+/// Why a task waits for the high watermark to reach an offset.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Awaited {
-    /// A batch whose client then sends its next one, as a producer does. Flush cycles count on that.
-    Produced,
-    Written,
-    /// A response that shows what was written earlier. It does not wait out a slow disk.
-    Shown,
+pub(crate) enum WaitPurpose {
+    /// To acknowledge a write whose client then sends its next one, as a producer does. The next flush cycle waits
+    /// briefly for such writes.
+    AckWriteInSeries,
+    /// To acknowledge a write after which no other is expected.
+    AckSingleWrite,
+    /// To send a response that reveals earlier writes, which must be replicated first. This wait ends at its deadline
+    /// even if only the broker's own disk is slow.
+    ShowEarlierWrites,
 }
 
 impl Replicas {
-    /// Appends a batch if this shard leads the partition in `leader_epoch`, also if the disk is at its limit. Returns its
-    /// offsets.
+    /// Appends a batch that this broker has built, and returns its offsets. Fails unless this shard leads the partition
+    /// in `leader_epoch`. A disk at its usage limit does not prevent the append.
     pub(crate) fn append_own(
         &self,
         id: PartitionId,
@@ -34,59 +36,57 @@ impl Replicas {
         batch: &[u8],
     ) -> Result<Range<i64>, ProduceError> {
         let header = batch::validate(batch).expect("it was built just now");
-        let (table, now) = (&mut *self.table_mut(), self.cx.rt.now());
+        let table = &mut *self.table_mut();
+        let now = self.cx.rt.now();
         let replica = table.get_mut(id).filter(|it| it.role.leader_epoch() == leader_epoch);
-        let replica = replica.ok_or_else(|| self.not_led(id))?;
-        self.admit(replica, Acks::All, now)?;
-        self.write(replica, batch, &header, now, self.cx.rt.wall_ms())
+        let replica = replica.ok_or_else(|| self.produces.not_led(id))?;
+        self.produces.admit(replica, Acks::All, now)?;
+        self.produces.write(replica, batch, &header, now, self.cx.rt.wall_ms())
     }
 
-    /// Waits until the high watermark has reached `end_offset`, for as long as a commit of offsets may take.
+    /// Waits until the high watermark has reached `end_offset`, for at most `offsets.commit.timeout.ms` unless the
+    /// broker's own disk is slow.
     pub(crate) fn until_replicated(
         &self,
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         end_offset: i64,
-        awaited: Awaited,
+        purpose: WaitPurpose,
     ) -> impl Future<Output = Result<(), ProduceError>> + use<> {
         let deadline = self.cx.rt.now().after(Duration::from_millis(self.cx.config.broker.offsets_commit_timeout_ms));
-        self.until_replicated_by(deadline, (id, leader_epoch), end_offset, awaited)
+        self.until_replicated_by(deadline, id, leader_epoch, end_offset, purpose)
     }
 
+    /// As [`Replicas::until_replicated`], with the caller's own deadline.
     pub(super) fn until_replicated_by(
         &self,
         deadline: Monotonic,
-        (id, leader_epoch): (PartitionId, LeaderEpoch),
+        id: PartitionId,
+        leader_epoch: LeaderEpoch,
         end_offset: i64,
-        awaited: Awaited,
+        purpose: WaitPurpose,
     ) -> impl Future<Output = Result<(), ProduceError>> + use<> {
-        let (now, (caller, reply)) = (self.cx.rt.now(), Caller::here::<ShardProduce>());
-        let flush_deadline = if awaited == Awaited::Shown { deadline } else { now.after(FLUSH_WAIT).max(deadline) };
-        let is_produce = awaited == Awaited::Produced;
-        let pending = PendingProduce {
-            open: 1,
-            outcomes: smallvec![None],
-            caller,
-            received: now,
-            appended: Some(now),
-            is_produce,
-            is_followed: is_produce,
-        };
-        let ticket = ProduceTicket((self.produces.borrow_mut().insert(pending) << PART_BITS) as u64);
+        let now = self.cx.rt.now();
+        let (caller, reply) = Caller::here::<ShardProduce>();
+        let flush_deadline =
+            if purpose == WaitPurpose::ShowEarlierWrites { deadline } else { now.after(FLUSH_WAIT).max(deadline) };
+        let is_in_series = purpose == WaitPurpose::AckWriteInSeries;
+        let ticket = self.produces.pending.insert_wait(caller, now, is_in_series);
         self.update(|table, effects| {
             let replica = table.get_mut(id).filter(|it| it.role.leader_epoch() == leader_epoch);
             let Some((dir, Some(leader))) = replica.map(|it| (it.dir.clone(), it.role.leader_mut())) else {
-                return self.finish_part(ticket, Err(ProduceError::NotLeader));
+                return self.produces.pending.finish_part(ticket, Err(ProduceError::NotLeader));
             };
-            let (base_offset, log_append_time_ms) = (end_offset - 1, None);
+            let base_offset = end_offset - 1;
+            let log_append_time_ms = None;
             let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
             leader.on_waiter(Acks::All, waiter, effects);
-            if is_produce {
+            if is_in_series {
                 dir.cycles.on_produce();
             }
         });
-        self.wake_timer();
-        // Without a reply, the shard is stopping.
+        self.leader_timer_wanted.notify();
+        // The reply is dropped only when the shard stops.
         async move {
             reply.await.ok().and_then(|mut outcomes| outcomes.pop()).unwrap_or(Err(ProduceError::NotLeader)).map(drop)
         }

@@ -33,14 +33,16 @@ use mesh::message::ProduceError;
 use records::batch::BatchHeader;
 use storage::producers::{ProducerVerdict, SequenceError, sequence_distance};
 
-use super::skipped::{REMEMBERED, Refusals};
+use super::refusals::{REFUSAL_KEPT_FOR, RefusalFacts};
 
-/// How long a leader waits for the batch that fills a gap. A client's thread on a busy machine has run by then.
+/// How long a leader waits for the batch that fills a gap in a producer's sequence numbers. Even on a busy machine, the
+/// client has had time to send the batch by then.
 const GAP_WAIT: Duration = Duration::from_secs(2);
 
 /// What the log's producer table says about a batch.
 type Verdict = Result<ProducerVerdict, SequenceError>;
 
+/// What a leader does with a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
     Append,
@@ -50,62 +52,68 @@ pub(super) enum Decision {
         last_offset: i64,
         timestamp: i64,
     },
-    /// The batch waits for the answer, and is then decided again.
+    /// The batch waits for the answer to this question, and the leader then decides again.
     Ask(Question),
-    /// The producer sends the batch again after this error, behind its earlier ones.
+    /// The batch gets this transient error, so that the producer sends it again behind its earlier batches.
     Retry(ProduceError),
     Refuse(ProduceError),
 }
 
+/// What a leader must find out before it can decide about a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
     /// Does the partition belong to the producer's transaction?
-    Enlisted,
-    /// Does the stored batch at these offsets have the same records?
-    Original { base_offset: i64, last_offset: i64 },
+    IsEnlisted,
+    /// Does the stored batch at these offsets have the same records as the producer's batch?
+    MatchesOriginal { base_offset: i64, last_offset: i64 },
 }
 
 /// How the stored batch with the same sequence numbers compares with a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Original {
+pub(super) enum OriginalMatch {
     Same,
     Different,
     /// The local log no longer has the batch as it was written.
     Gone,
 }
 
-/// What a leader knows beside the table's verdict.
+/// What a leader knows about a batch in addition to the verdict of the log's producer table.
 #[derive(Clone, Copy, Debug, Default)]
-struct Facts {
+struct SequenceFacts {
     /// The batch's transaction is not open in this partition, and its coordinator has not just confirmed it.
     needs_enlisting: bool,
     /// The batch belongs to a transaction of protocol version 2.
     is_v2: bool,
+    /// Records have been deleted from the start of the log, so the log may have lost the producer's earlier batches.
     is_log_trimmed: bool,
-    undeletion: Option<Undeletion>,
-    overtaking: Overtaking,
+    undeletion: Option<UndeletionFacts>,
+    overtaking: OvertakingFacts,
 }
 
+/// What a leader knows about a producer in a topic that was deleted and then restored.
 #[derive(Clone, Copy, Debug, Default)]
-struct Undeletion {
+struct UndeletionFacts {
     /// The log's end offset when its topic was last undeleted.
     end_offset: i64,
+    /// Whether the log has a batch of the producer from after the undeletion.
     has_producer_written_since: bool,
     has_open_transaction: bool,
-    /// The answer to [`Question::Original`].
-    original: Option<Original>,
+    /// How the batch compares with the stored batch that has its sequence numbers. `None` until they are compared.
+    original: Option<OriginalMatch>,
 }
 
-/// The signs that an earlier batch of the producer will be sent again.
+/// The evidence that a batch has overtaken an earlier batch of its producer, which the producer will send again.
 #[derive(Clone, Copy, Debug, Default)]
-struct Overtaking {
+struct OvertakingFacts {
+    /// The leadership is so recent that the producer may still have a request in flight to the former leader.
     is_leader_new: bool,
     /// The time since the connection refused a batch that no shard has seen, if it has lately done so.
     since_connection_refused: Option<Duration>,
-    refusals: Refusals,
+    refusals: RefusalFacts,
 }
 
-fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
+/// Decides about a batch from the verdict of the log's producer table and the other facts.
+fn decide(batch: &BatchHeader, verdict: Verdict, facts: &SequenceFacts) -> Decision {
     let verdict = match facts.undeletion.map_or(Ok(verdict), |undeletion| undeletion.revise(batch, verdict)) {
         Ok(verdict) => verdict,
         Err(question) => return Decision::Ask(question),
@@ -113,15 +121,17 @@ fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
     let retry = |is_uncertain| facts.overtaking.retry_error(batch, is_uncertain).map(Decision::Retry);
     match verdict {
         Ok(ProducerVerdict::Append | ProducerVerdict::First) if facts.needs_enlisting => {
-            Decision::Ask(Question::Enlisted)
+            Decision::Ask(Question::IsEnlisted)
         }
-        // A producer that has begun again may have reached the expected sequence number by chance. Only this
-        // leader's refusals matter: franz-go, which begins again, has one batch in flight until that is acknowledged.
+        // A producer that began again at 0 during the deletion may have reached the expected sequence number by chance,
+        // and this batch may have overtaken another. Only this leader's refusals can show that: franz-go, the client
+        // that begins again, has one batch in flight until that batch is acknowledged.
         Ok(ProducerVerdict::Append) if facts.undeletion.is_some_and(|it| !it.has_producer_written_since) => {
             facts.overtaking.earlier_error(batch).map_or(Decision::Append, Decision::Retry)
         }
         Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent) => Decision::Append,
-        // Each transaction of version 2 begins at 0, so an earlier batch is still on its way, or has been deleted.
+        // Each transaction of protocol version 2 begins at sequence 0. So an earlier batch of this one is still on its
+        // way, or has been deleted from the log.
         Ok(ProducerVerdict::First) if facts.is_v2 && batch.base_sequence != 0 => {
             let error =
                 if facts.is_log_trimmed { ProduceError::UncertainSequence } else { ProduceError::OutOfOrderSequence };
@@ -139,8 +149,9 @@ fn decide(batch: &BatchHeader, verdict: Verdict, facts: &Facts) -> Decision {
     }
 }
 
-impl Undeletion {
-    /// Takes a producer for a new one if the verdict rests only on batches from before the undeletion.
+impl UndeletionFacts {
+    /// Corrects a verdict that rests only on batches from before the undeletion: the producer then counts as unknown to
+    /// the log. Returns a question if the stored batch must be read first.
     fn revise(self, batch: &BatchHeader, verdict: Verdict) -> Result<Verdict, Question> {
         Ok(match verdict {
             Err(SequenceError::OutOfOrderSequence { found, expected, .. })
@@ -149,9 +160,10 @@ impl Undeletion {
                 Ok(ProducerVerdict::First)
             }
             Ok(ProducerVerdict::Duplicate { base_offset, last_offset, timestamp }) if base_offset < self.end_offset => {
-                match self.is_retry(batch, timestamp).ok_or(Question::Original { base_offset, last_offset })? {
+                match self.is_retry(batch, timestamp).ok_or(Question::MatchesOriginal { base_offset, last_offset })? {
                     true => verdict,
-                    // A duplicate is better than a loss, except within a transaction.
+                    // The batch may be new, so it is normally appended: a duplicate is better than a loss. An open
+                    // transaction must get no duplicate, so its producer gets an error instead.
                     false if self.has_open_transaction => {
                         Err(SequenceError::Uncertain { producer_id: batch.producer_id })
                     }
@@ -162,36 +174,42 @@ impl Undeletion {
         })
     }
 
-    /// `None` if only the stored batch can tell. Equal timestamps prove nothing, because an application may set them.
+    /// Whether the batch is a retry of the stored batch with the same sequence numbers, whose timestamp is `stored_ms`.
+    /// Returns `None` if only a comparison of the records can tell. Equal timestamps prove nothing, because an
+    /// application may set them.
     fn is_retry(self, batch: &BatchHeader, stored_ms: i64) -> Option<bool> {
-        // A producer that begins again may well send the same records as the first time.
+        // A batch at sequence 0 never counts as a retry: a producer that begins again at 0 may well send the same
+        // records as the first time.
         if batch.base_sequence == 0 || !batch.is_log_append_time() && batch.max_timestamp != stored_ms {
             return Some(false);
         }
-        self.original.map(|original| original == Original::Same)
+        self.original.map(|original| original == OriginalMatch::Same)
     }
 }
 
-impl Overtaking {
+impl OvertakingFacts {
     /// The error of an earlier batch that the producer has yet to send again.
     fn earlier_error(&self, batch: &BatchHeader) -> Option<ProduceError> {
         self.refusals.of_producer.filter(|refusal| refusal.precedes(batch)).map(|refusal| refusal.error)
     }
 
-    /// The error for a batch that should wait for an earlier one. `is_uncertain`: the table cannot tell which comes next.
+    /// Returns a transient error if the batch should be sent again, because an earlier batch of its producer may be
+    /// missing. `is_uncertain` means that the producer table does not know which sequence number comes next.
     fn retry_error(&self, batch: &BatchHeader, is_uncertain: bool) -> Option<ProduceError> {
-        let Refusals { of_producer, since_corrupt, is_full } = self.refusals;
+        let RefusalFacts { of_producer, since_corrupt, is_full } = self.refusals;
         if let Some(error) = self.earlier_error(batch) {
             return Some(error);
         }
         let since_refused = since_corrupt.into_iter().chain(self.since_connection_refused).min();
         let may_overtake = self.is_leader_new || (is_uncertain && since_refused.is_some());
-        // The awaited batch may just have been refused again. Other producers must not prolong the wait for ever.
-        let wait = if since_refused.is_some_and(|time| time < GAP_WAIT) { REMEMBERED } else { GAP_WAIT };
+        // After a recent refusal the wait is longer, because the refused batch may be the missing one. The wait is
+        // still bounded, so that other producers' refusals cannot prolong it for ever.
+        let wait = if since_refused.is_some_and(|time| time < GAP_WAIT) { REFUSAL_KEPT_FOR } else { GAP_WAIT };
         if !may_overtake || batch.base_sequence == 0 || of_producer.is_some_and(|refusal| refusal.waited >= wait) {
             return None;
         }
-        // Without room to remember a first refusal, every retry would be refused too.
+        // When no refusal can be remembered, only a producer with a remembered one is refused again. The wait of any
+        // other producer could not be timed, and would never end.
         if is_full { of_producer.map(|refusal| refusal.error) } else { Some(ProduceError::NotLeader) }
     }
 }

@@ -5,29 +5,35 @@
 //! *Why* not a fixed part of a large machine: consumers that keep up gain nothing from it, while each append would go to
 //! cold memory outside the pool of huge pages.
 
-/// After this many calls of [`Budget::resize`] without a miss, each further one releases a part of the growth.
-const CALM_CALLS: usize = 60;
-const DECAY_PART: usize = 16;
+/// The budget begins to shrink after this many calls of [`TailBudget::resize`] in which no reader missed an evicted
+/// record.
+const RESIZES_BEFORE_DECAY: usize = 60;
+/// A shrinking budget releases its growth divided by this number in each call of [`TailBudget::resize`].
+const DECAY_DIVISOR: usize = 16;
 
+/// The memory limit for the newest records of a shard's logs: a fixed base, and growth that follows the readers' need.
 #[derive(Default)]
-pub(in crate::replicas) struct Budget {
+pub(in crate::replicas) struct TailBudget {
     base_bytes: usize,
     grown_bytes: usize,
     /// The machine is short of memory.
     is_short: bool,
-    /// Since the last resize.
+    /// The size of the records that readers have not found in memory since the last resize.
     missed_bytes: usize,
-    /// What logs with readers have lost, as far as no growth has made up for it.
+    /// The size of the records that were evicted from logs with readers, less what growth has made up for. It caps the
+    /// next growth.
     evicted_bytes: usize,
-    calm_calls: usize,
+    resizes_without_miss: usize,
 }
 
-impl Budget {
-    pub(super) fn new(base_bytes: usize) -> Budget {
-        Budget { base_bytes, ..Budget::default() }
+impl TailBudget {
+    pub(super) fn new(base_bytes: usize) -> TailBudget {
+        TailBudget { base_bytes, ..TailBudget::default() }
     }
 
-    /// One quarter of the base is left for records that are on their way in or out, and are not counted.
+    /// The limit for cached records while `pinned_bytes` cannot be evicted. Pinned and cached records share three
+    /// quarters of the base. The last quarter is left for records that are on their way in or out, which are not
+    /// counted.
     pub(super) fn cached_bytes_max(&self, pinned_bytes: usize) -> usize {
         let quarter = self.base_bytes / if self.is_short { 16 } else { 4 };
         (3 * quarter).saturating_sub(pinned_bytes).max(quarter) + self.grown_bytes
@@ -45,14 +51,16 @@ impl Budget {
         self.evicted_bytes = (self.evicted_bytes + bytes).min(self.base_bytes + self.grown_bytes);
     }
 
-    /// Call this regularly. The budget may grow by `spare_bytes` or, if that is negative, must release that much of its
-    /// growth. Returns how much of the spare memory it has taken.
+    /// Adapts the budget to the readers' misses, and must be called regularly. The budget may grow by `spare_bytes` or,
+    /// if that is negative, must release that much of its growth. Returns how much of the spare memory the budget has
+    /// taken.
     pub(in crate::replicas) fn resize(&mut self, spare_bytes: isize, is_short: bool) -> usize {
         let before = self.grown_bytes;
         let lacking = std::mem::take(&mut self.missed_bytes).min(self.evicted_bytes);
         self.evicted_bytes -= lacking;
-        self.calm_calls = if lacking == 0 { self.calm_calls + 1 } else { 0 };
-        let unneeded = if self.calm_calls > CALM_CALLS { before.div_ceil(DECAY_PART) } else { 0 };
+        self.resizes_without_miss = if lacking == 0 { self.resizes_without_miss + 1 } else { 0 };
+        let unneeded =
+            if self.resizes_without_miss > RESIZES_BEFORE_DECAY { before.div_ceil(DECAY_DIVISOR) } else { 0 };
         self.grown_bytes = (before + lacking - unneeded).min(before.saturating_add_signed(spare_bytes));
         self.is_short = is_short;
         self.grown_bytes.saturating_sub(before)
@@ -65,13 +73,13 @@ mod tests {
 
     #[test]
     fn pinned_records_leave_a_quarter_to_cached_ones() {
-        assert_eq!([0, 20, 200].map(|pinned| Budget::new(64).cached_bytes_max(pinned)), [48, 28, 16]);
+        assert_eq!([0, 20, 200].map(|pinned| TailBudget::new(64).cached_bytes_max(pinned)), [48, 28, 16]);
     }
 
     #[test]
     fn growth_needs_evictions_misses_and_free_memory() {
         let grown = |(evicted, missed, spare)| {
-            let mut budget = Budget::new(64);
+            let mut budget = TailBudget::new(64);
             budget.on_evicted(evicted);
             budget.on_missed(missed);
             budget.resize(spare, false)

@@ -1,4 +1,4 @@
-//! Gathers the facts for the decision about a batch.
+//! Gathers what a leader knows about a producer's batch, as the input for [`decide`].
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use metadata::image::Image;
 use model::{LeaderEpoch, ProducerId};
 use storage::producers::ProducerVerdict;
 
-use super::{Decision, Facts, Overtaking, Undeletion, decide};
-use crate::replicas::produce::{AppendOptions, Newcomer};
-use crate::replicas::{LocalReplica, Replicas, Role};
+use super::{Decision, OvertakingFacts, SequenceFacts, UndeletionFacts, decide};
+use crate::replicas::produce::{AppendOptions, EnlistRequest, Produces};
+use crate::replicas::{LocalReplica, Role};
 
 /// How long a request to a former leader may stay unanswered, by the clients' default timeouts.
 const FORMER_LEADER_WAIT: Duration = Duration::from_secs(60);
@@ -23,19 +23,22 @@ impl LocalReplica {
     }
 }
 
-impl Replicas {
+impl Produces {
+    /// Decides what the leader does with a producer's batch. `confirmed` is the request that a transaction's
+    /// coordinator has just confirmed, if the batch has waited for that answer.
     pub(in crate::replicas::produce) fn check_sequence(
         &self,
         replica: &LocalReplica,
         part: &ProducePart,
         options: AppendOptions,
-        confirmed: Option<&Newcomer>,
+        confirmed: Option<&EnlistRequest>,
     ) -> Decision {
         let verdict = replica.log.producers().check(&part.header);
-        let mut facts = Facts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..Facts::default() };
+        let mut facts =
+            SequenceFacts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..SequenceFacts::default() };
         // Nearly every batch is in order, and its decision needs none of these lookups.
         let is_in_order = matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent));
-        if !is_in_order || self.produces.borrow().skipped.has_refused(part.partition, &part.header, options.now) {
+        if !is_in_order || self.refusals.borrow().has_refused(part.partition, &part.header, options.now) {
             facts.is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
             facts.undeletion = self.undeletion(replica, part.header.producer_id, options);
@@ -44,12 +47,13 @@ impl Replicas {
         decide(&part.header, verdict, &facts)
     }
 
+    /// Returns `None` unless the replica leads, its topic has been undeleted, and its log knows the producer.
     fn undeletion(
         &self,
         replica: &LocalReplica,
         producer_id: ProducerId,
         options: AppendOptions,
-    ) -> Option<Undeletion> {
+    ) -> Option<UndeletionFacts> {
         if self.cx.config.injected.undelete_with_old_sequences {
             return None;
         }
@@ -58,10 +62,11 @@ impl Replicas {
         let Role::Leader(leading) = &replica.role else { return None };
         let leader_epoch = leading.leader.leader_epoch();
         let has_led_since = image.topic(replica.id.topic_id)?.undeleted_in()? <= leader_epoch;
-        // The earlier figure keeps batches that were deleted meanwhile from counting as older than the undeletion.
+        // Prefer the offset that was noted when the leadership began. An offset that is computed now rises with the log
+        // start, so batches that were deleted meanwhile would count as older than the undeletion.
         let end_offset =
             leading.end_at_undeletion.filter(|_| has_led_since).or_else(|| replica.end_at_undeletion(&image))?;
-        Some(Undeletion {
+        Some(UndeletionFacts {
             end_offset,
             has_producer_written_since: log.producers().seen_end(producer_id) > end_offset,
             has_open_transaction: log.producers().state(producer_id)?.open_since.is_some(),
@@ -69,17 +74,17 @@ impl Replicas {
         })
     }
 
-    fn overtaking(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> Overtaking {
+    fn overtaking(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> OvertakingFacts {
         let AppendOptions { now, refused_at, .. } = options;
         if self.cx.config.injected.append_overtaking_batches {
-            return Overtaking::default();
+            return OvertakingFacts::default();
         }
-        let mut refusals = self.produces.borrow_mut().skipped.recall(part.partition, &part.header, now);
+        let mut refusals = self.refusals.borrow_mut().recall(part.partition, &part.header, now);
         if self.cx.config.injected.overtake_corrupt_batches {
             refusals.since_corrupt = None;
         }
         let is_leader_new =
             matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-        Overtaking { is_leader_new, since_connection_refused: refused_at.map(|at| now.since(at)), refusals }
+        OvertakingFacts { is_leader_new, since_connection_refused: refused_at.map(|at| now.since(at)), refusals }
     }
 }

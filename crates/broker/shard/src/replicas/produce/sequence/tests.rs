@@ -1,11 +1,12 @@
-//! The decision as tables. A row has its case, the batch's sequence number, the table's verdict, facts and a decision.
+//! Table tests of `decide`. A row has a label, the batch's sequence number, the producer table's verdict, the other
+//! facts, and the expected decision.
 
 use mesh::message::ProduceError::{InvalidProducerEpoch, NotLeader, OutOfOrderSequence, Storage, UncertainSequence};
 use model::{LeaderEpoch, ProducerId};
 
 use super::Decision::{Append, Ask, Refuse, Retry};
 use super::*;
-use crate::replicas::produce::skipped::Refusal;
+use crate::replicas::produce::refusals::Refusal;
 
 const ID: ProducerId = ProducerId(1);
 const TIME_MS: i64 = 1_000;
@@ -25,20 +26,20 @@ fn batch(base_sequence: i32) -> BatchHeader {
     BatchHeader { producer_id: ID, base_sequence, max_timestamp: TIME_MS, ..BatchHeader::gap(0..1, LeaderEpoch(0)) }
 }
 
-fn check(rows: &[(&str, i32, Verdict, Facts, Decision)]) {
+fn check(rows: &[(&str, i32, Verdict, SequenceFacts, Decision)]) {
     for (case, sequence, verdict, facts, decision) in rows {
         assert_eq!(decide(&batch(*sequence), *verdict, facts), *decision, "{case}");
     }
 }
 
-fn with(mut facts: Facts, change: impl FnOnce(&mut Facts)) -> Facts {
+fn with(mut facts: SequenceFacts, change: impl FnOnce(&mut SequenceFacts)) -> SequenceFacts {
     change(&mut facts);
     facts
 }
 
 #[test]
 fn without_other_facts_the_table_decides() {
-    let none = Facts::default();
+    let none = SequenceFacts::default();
     check(&[
         ("no producer id", -1, Ok(ProducerVerdict::NotIdempotent), none, Append),
         ("in order", 5, NEXT, none, Append),
@@ -52,21 +53,21 @@ fn without_other_facts_the_table_decides() {
 
 #[test]
 fn a_transaction_begins_with_its_coordinator_and_in_version_2_at_0() {
-    let v2 = Facts { is_v2: true, ..Facts::default() };
-    let beginning = Facts { needs_enlisting: true, ..v2 };
+    let v2 = SequenceFacts { is_v2: true, ..SequenceFacts::default() };
+    let beginning = SequenceFacts { needs_enlisting: true, ..v2 };
     check(&[
-        ("in order", 0, NEXT, beginning, Ask(Question::Enlisted)),
-        ("perhaps fenced", 9, FIRST, beginning, Ask(Question::Enlisted)),
+        ("in order", 0, NEXT, beginning, Ask(Question::IsEnlisted)),
+        ("perhaps fenced", 9, FIRST, beginning, Ask(Question::IsEnlisted)),
         ("retry after the marker", 4, SEEN, beginning, DUPLICATE),
         ("confirmed", 0, FIRST, v2, Append),
         ("first batch missing", 9, FIRST, v2, Refuse(OutOfOrderSequence)),
-        ("first batch deleted", 9, FIRST, Facts { is_log_trimmed: true, ..v2 }, Refuse(UncertainSequence)),
+        ("first batch deleted", 9, FIRST, SequenceFacts { is_log_trimmed: true, ..v2 }, Refuse(UncertainSequence)),
     ]);
 }
 
 #[test]
 fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
-    let none = Facts::default();
+    let none = SequenceFacts::default();
     let new_leader = with(none, |it| it.overtaking.is_leader_new = true);
     let too_large = with(none, |it| it.overtaking.since_connection_refused = Some(Duration::ZERO));
     let corrupt = |seconds| with(none, |it| it.overtaking.refusals.since_corrupt = Some(Duration::from_secs(seconds)));
@@ -97,22 +98,22 @@ fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
 
 #[test]
 fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
-    let facts = |undeletion| Facts { undeletion: Some(undeletion), ..Facts::default() };
-    let at_8 = Undeletion { end_offset: 8, ..Undeletion::default() };
+    let facts = |undeletion| SequenceFacts { undeletion: Some(undeletion), ..SequenceFacts::default() };
+    let at_8 = UndeletionFacts { end_offset: 8, ..UndeletionFacts::default() };
     let undeleted = facts(at_8);
-    let resumed = facts(Undeletion { end_offset: 7, has_producer_written_since: true, ..at_8 });
-    let compared = |original| facts(Undeletion { original: Some(original), ..at_8 });
-    let open = facts(Undeletion { has_open_transaction: true, ..at_8 });
+    let resumed = facts(UndeletionFacts { end_offset: 7, has_producer_written_since: true, ..at_8 });
+    let compared = |original| facts(UndeletionFacts { original: Some(original), ..at_8 });
+    let open = facts(UndeletionFacts { has_open_transaction: true, ..at_8 });
     check(&[
         ("gap", 9, instead_of_5(9), undeleted, Append),
         ("again at 0", 0, instead_of_5(0), undeleted, Append),
         ("again at a remembered 0", 0, SEEN, undeleted, Append),
         ("backwards", 2, instead_of_5(2), undeleted, Refuse(OutOfOrderSequence)),
         ("other timestamp", 4, SEEN_AT_OTHER_TIME, undeleted, Append),
-        ("same timestamp", 4, SEEN, undeleted, Ask(Question::Original { base_offset: 7, last_offset: 7 })),
-        ("same records", 4, SEEN, compared(Original::Same), DUPLICATE),
-        ("other records", 4, SEEN, compared(Original::Different), Append),
-        ("records gone", 4, SEEN, compared(Original::Gone), Append),
+        ("same timestamp", 4, SEEN, undeleted, Ask(Question::MatchesOriginal { base_offset: 7, last_offset: 7 })),
+        ("same records", 4, SEEN, compared(OriginalMatch::Same), DUPLICATE),
+        ("other records", 4, SEEN, compared(OriginalMatch::Different), Append),
+        ("records gone", 4, SEEN, compared(OriginalMatch::Gone), Append),
         ("open transaction", 0, SEEN, open, Refuse(UncertainSequence)),
         ("later gap", 9, instead_of_5(9), resumed, Refuse(OutOfOrderSequence)),
         ("later retry", 0, SEEN, resumed, DUPLICATE),

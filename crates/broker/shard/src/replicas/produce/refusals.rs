@@ -1,6 +1,6 @@
 //! Remembers the batches that were refused with a transient error, until their producers have sent them again.
 //!
-//! *Not here*: what follows from that for a producer's later batches (`sequence`).
+//! *Not here*: how a remembered refusal affects the producer's later batches (`sequence`).
 
 use std::time::Duration;
 
@@ -12,32 +12,35 @@ use records::batch::BatchHeader;
 use storage::producers::sequence_distance;
 
 /// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive.
-pub(super) const REMEMBERED: Duration = Duration::from_secs(10);
+pub(super) const REFUSAL_KEPT_FOR: Duration = Duration::from_secs(10);
 /// Minimum interval between purges of expired refusals.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of refusals that are remembered: about 700 KiB.
+const PURGE_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of refusals that a shard remembers. They then take about 700 KiB.
 const REFUSED_MAX: usize = 8_192;
 
-/// The first refused batch of a producer.
-struct Refused {
+/// The earliest refused batch that a producer has yet to send again to a partition.
+struct StoredRefusal {
     epoch: i16,
     base_sequence: i32,
     error: ProduceError,
     /// When the producer was first refused.
     since: Monotonic,
+    /// When the refusal is forgotten.
     until: Monotonic,
 }
 
-/// The recent refusals that concern a batch.
+/// What the recent refusals in a partition say about an incoming batch.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Refusals {
+pub(super) struct RefusalFacts {
+    /// The remembered refusal of the batch's producer, if there is one.
     pub(super) of_producer: Option<Refusal>,
-    /// The time since the partition got a corrupt batch.
+    /// The time since the partition got a corrupt batch, if it got one lately.
     pub(super) since_corrupt: Option<Duration>,
-    /// No further refusal can be remembered.
+    /// Whether the shard remembers so many refusals that it has no room for another.
     pub(super) is_full: bool,
 }
 
+/// A refused batch that its producer has yet to send again.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Refusal {
     pub(super) base_sequence: i32,
@@ -54,22 +57,24 @@ impl Refusal {
 
 /// Recent refusals, by partition and producer.
 #[derive(Default)]
-pub(super) struct Skipped {
-    refused: HashMap<(PartitionId, i64), Refused, foldhash::fast::FixedState>,
+pub(super) struct RecentRefusals {
+    refused: HashMap<(PartitionId, i64), StoredRefusal, foldhash::fast::FixedState>,
     /// The earliest time for the next purge of expired refusals.
-    next_check: Option<Monotonic>,
-    /// When a partition last got a corrupt batch. It may be any producer's, because its header proves nothing.
+    next_purge: Option<Monotonic>,
+    /// When each partition last got a corrupt batch. Such a batch may be any producer's, because its header cannot be
+    /// trusted.
     corrupt_at: crate::Map<PartitionId, Monotonic>,
 }
 
-impl Skipped {
-    /// A batch was refused; nothing of it was written.
+impl RecentRefusals {
+    /// Remembers that a batch was refused, if the error is transient and no earlier batch of its producer is
+    /// remembered.
     pub(super) fn on_refused(&mut self, id: PartitionId, batch: &BatchHeader, error: ProduceError, now: Monotonic) {
-        let Refusals { of_producer, is_full, .. } = self.recall(id, batch, now);
+        let RefusalFacts { of_producer, is_full, .. } = self.recall(id, batch, now);
         if error == ProduceError::Corrupt {
             self.corrupt_at.insert(id, now);
         }
-        let passes = match error {
+        let is_transient = match error {
             ProduceError::NotLeader
             | ProduceError::UnknownPartition
             | ProduceError::NotEnoughReplicas
@@ -87,22 +92,27 @@ impl Skipped {
             | ProduceError::InvalidProducerEpoch
             | ProduceError::InvalidTransactionState => false,
         };
-        if batch.producer_id.0 < 0 || !passes || is_full || of_producer.is_some_and(|it| it.precedes(batch)) {
+        if batch.producer_id.0 < 0 || !is_transient || is_full || of_producer.is_some_and(|it| it.precedes(batch)) {
             return;
         }
-        let (epoch, base_sequence) = (batch.producer_epoch, batch.base_sequence);
+        let epoch = batch.producer_epoch;
+        let base_sequence = batch.base_sequence;
         let since = self.recent(id, batch, now).map_or(now, |earlier| earlier.since);
-        let refused = Refused { epoch, base_sequence, error, since, until: now.after(REMEMBERED) };
+        let refused = StoredRefusal { epoch, base_sequence, error, since, until: now.after(REFUSAL_KEPT_FOR) };
         self.refused.insert((id, batch.producer_id.0), refused);
     }
 
-    pub(super) fn recall(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Refusals {
+    /// Returns what the recent refusals say about an incoming batch.
+    pub(super) fn recall(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> RefusalFacts {
         self.purge(now);
-        let refusal =
-            |it: &Refused| Refusal { base_sequence: it.base_sequence, error: it.error, waited: now.since(it.since) };
-        Refusals {
+        let refusal = |it: &StoredRefusal| Refusal {
+            base_sequence: it.base_sequence,
+            error: it.error,
+            waited: now.since(it.since),
+        };
+        RefusalFacts {
             of_producer: self.recent(id, batch, now).map(refusal),
-            since_corrupt: self.corrupt_at.get(&id).map(|at| now.since(*at)).filter(|time| *time < REMEMBERED),
+            since_corrupt: self.corrupt_at.get(&id).map(|at| now.since(*at)).filter(|time| *time < REFUSAL_KEPT_FOR),
             is_full: self.refused.len() >= REFUSED_MAX,
         }
     }
@@ -112,14 +122,15 @@ impl Skipped {
         !self.refused.is_empty() && self.recent(id, batch, now).is_some()
     }
 
-    /// A batch has proved to be in the log already, so later ones need not wait for it.
+    /// Forgets the producer's refusal because this batch, which is the refused one or a later one, is in the log
+    /// already.
     pub(super) fn on_found(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) {
         if self.recent(id, batch, now).is_some_and(|it| sequence_distance(it.base_sequence, batch.base_sequence) >= 0) {
             self.refused.remove(&(id, batch.producer_id.0));
         }
     }
 
-    /// A batch was appended, so the refused ones before it have been sent again.
+    /// Forgets the producer's refusal because this batch was appended, so all batches before it have been sent again.
     pub(super) fn on_appended(&mut self, id: PartitionId, batch: &BatchHeader) {
         if !self.refused.is_empty() {
             self.refused.remove(&(id, batch.producer_id.0));
@@ -127,15 +138,15 @@ impl Skipped {
     }
 
     fn purge(&mut self, now: Monotonic) {
-        if self.next_check.is_none_or(|next| now >= next) {
+        if self.next_purge.is_none_or(|next| now >= next) {
             self.refused.retain(|_, refused| now < refused.until);
             self.refused.shrink_to_fit();
-            self.corrupt_at.retain(|_, at| now.since(*at) < REMEMBERED);
-            self.next_check = Some(now.after(CHECK_INTERVAL));
+            self.corrupt_at.retain(|_, at| now.since(*at) < REFUSAL_KEPT_FOR);
+            self.next_purge = Some(now.after(PURGE_INTERVAL));
         }
     }
 
-    fn recent(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<&Refused> {
+    fn recent(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<&StoredRefusal> {
         self.refused.get(&(id, batch.producer_id.0)).filter(|it| it.epoch == batch.producer_epoch && now < it.until)
     }
 }
@@ -148,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_producers_wait_counts_from_its_first_refusal_until_it_is_forgotten() {
-        let mut skipped = Skipped::default();
+        let mut refusals = RecentRefusals::default();
         let id = PartitionId { topic_id: TopicId(Default::default()), partition: 0 };
         let batch = |base_sequence| BatchHeader {
             producer_id: ProducerId(1),
@@ -157,8 +168,8 @@ mod tests {
         };
         let waited = [0, 3, 11, 21].map(|seconds| {
             let now = Monotonic(0).after(Duration::from_secs(seconds));
-            skipped.on_refused(id, &batch(1), ProduceError::NotLeader, now);
-            skipped.recall(id, &batch(2), now).of_producer.unwrap().waited.as_secs()
+            refusals.on_refused(id, &batch(1), ProduceError::NotLeader, now);
+            refusals.recall(id, &batch(2), now).of_producer.unwrap().waited.as_secs()
         });
         assert_eq!(waited, [0, 3, 11, 0]);
     }

@@ -1,0 +1,94 @@
+//! Gives repairs and the scrubber the files of open logs.
+//!
+//! *Invariants*: a log that is being truncated hands out no files.
+//! *Not here*: the files of a log that has failed to open (`open`).
+
+use std::rc::Rc;
+
+use model::PartitionId;
+use runtime::local::Pass;
+use storage::log::LogFiles;
+
+use super::Logs;
+use crate::log_dir::LogDir;
+use crate::replicas::LocalReplica;
+
+/// Files of a log, which stay in place until this value is dropped.
+pub(crate) struct HeldFiles {
+    pub(crate) files: LogFiles,
+    pub(crate) dir: Rc<LogDir>,
+    /// False for a log that damage has kept from opening.
+    pub(crate) is_open: bool,
+    _at_work: Pass,
+}
+
+impl HeldFiles {
+    fn of_open(replica: &LocalReplica, files: LogFiles) -> HeldFiles {
+        HeldFiles { files, dir: replica.dir.clone(), is_open: true, _at_work: replica.at_work.enter() }
+    }
+
+    /// Holds the files of a log that damage has kept from opening. `at_work` is the pass that keeps them in place.
+    pub(crate) fn of_closed(files: LogFiles, dir: Rc<LogDir>, at_work: Pass) -> HeldFiles {
+        HeldFiles { files, dir, is_open: false, _at_work: at_work }
+    }
+}
+
+impl Logs {
+    /// The base offsets of the segments of an open log that may be damaged. A log that has failed for another reason
+    /// has none, because it cannot be changed.
+    pub(crate) fn suspect_segments(&self, id: PartitionId) -> Vec<i64> {
+        let table = self.replicas.table();
+        let log = table.get(id).map(|replica| &replica.log).filter(|log| log.is_offline().is_none());
+        log.map(|log| log.suspects()).unwrap_or_default()
+    }
+
+    /// Claims the segment with this base offset, so that a repair may replace it. Returns `None` if the segment cannot
+    /// be claimed yet. The log is then asked to write back, because the claim may be waiting for that.
+    pub(crate) fn claim_for_repair(&self, id: PartitionId, base_offset: i64) -> Option<HeldFiles> {
+        let table = &mut *self.replicas.table_mut();
+        let replica = table.get_mut(id).filter(|_| !self.replicas.states.is_truncating(id))?;
+        let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.rt.wall_ms()) else {
+            replica.dir.write_back_soon(id);
+            return None;
+        };
+        Some(HeldFiles::of_open(replica, files))
+    }
+
+    /// Holds the files from which another broker's repair gets the records at `offset`. The error tells that broker why
+    /// there are no such files now.
+    pub(crate) fn hold_for_excerpt(&self, id: PartitionId, offset: i64) -> Result<HeldFiles, &'static str> {
+        let table = self.replicas.table();
+        let replica = table.get(id).filter(|_| !self.replicas.states.is_truncating(id)).ok_or("its log is not open")?;
+        let known = replica.log.offsets();
+        let start = offset.max(known.log_start_offset);
+        let files = replica.log.files_at(start);
+        if files.is_empty() && start < known.log_end_offset {
+            replica.dir.write_back_soon(id);
+            return Err("it has yet to write the records to their segment");
+        }
+        Ok(HeldFiles::of_open(replica, files))
+    }
+
+    /// The open logs in a directory that the scrubber checks, in the order of their ids.
+    pub(crate) fn ids_to_scrub(&self, dir: &LogDir) -> Vec<PartitionId> {
+        let mut ids = self.replicas_in(dir);
+        if self.cx.config.injected.scrub_only_leaders {
+            ids.retain(|id| self.replicas.table().leader(*id).is_some());
+        }
+        ids.sort_unstable();
+        ids
+    }
+
+    /// The end offset of a log, or `None` if the log is not open.
+    pub(crate) fn end_offset(&self, id: PartitionId) -> Option<i64> {
+        self.replicas.table().get(id).map(|replica| replica.log.offsets().log_end_offset)
+    }
+
+    /// The files that the scrubber checks from `offset` on, or `None` if there are none or the log cannot be read now.
+    /// The files are not held, so that the scrubber delays neither retention nor the closing of the log.
+    pub(crate) fn files_to_scrub(&self, id: PartitionId, offset: i64) -> Option<LogFiles> {
+        let table = self.replicas.table();
+        let log = &table.get(id).filter(|_| !self.replicas.states.is_truncating(id) && !self.cx.is_stopping())?.log;
+        Some(log.files_at(offset)).filter(|files| !files.is_empty() && log.is_offline().is_none())
+    }
+}
