@@ -20,7 +20,8 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{Config, INVALID_ID, RawNode, ReadState, SnapshotStatus, StateRole};
 
 use self::controller_state::ControllerState;
-use self::restore::RestoreState;
+use self::copy_state::CopyState;
+use self::member_statuses::MemberStatuses;
 use self::submit::Waiting;
 use super::write::Job;
 use super::{NodeOptions, logger};
@@ -30,11 +31,13 @@ use crate::raft_log::origin::Origin;
 use crate::raft_log::record::LogRecord;
 use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_MAX, Tail};
 
+mod adjust_messages;
 mod balance;
 mod controller_state;
+mod copy_state;
+mod member_statuses;
 mod members;
 mod restore;
-mod restored;
 mod submit;
 mod succession;
 mod turn;
@@ -71,7 +74,12 @@ pub(super) struct Machine {
     builds: BTreeMap<BrokerId, Build>,
     /// The memory of each broker, according to its latest report.
     memory_bytes: BTreeMap<BrokerId, u64>,
-    restore: RestoreState,
+    copy_state: CopyState,
+    /// Whether the operator has told this node, a restored copy, not to wait for the voters that do not run.
+    has_lost_voters: bool,
+    statuses: MemberStatuses,
+    /// The number of ticks since this node last knew a leader.
+    leaderless_ticks: usize,
     writing: Writing,
     /// The current or latest controller, and when this node last heard from it.
     leader_heard: Option<(BrokerId, Monotonic)>,
@@ -163,7 +171,10 @@ impl Machine {
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
-            restore: RestoreState::new(origin, options.has_peer_listener),
+            copy_state: CopyState::at_start(origin, options.has_peer_listener),
+            has_lost_voters: origin == Origin::CopyWithLostVoters,
+            statuses: MemberStatuses::default(),
+            leaderless_ticks: 0,
             writing: Writing::default(),
             leader_heard: None,
             waiting: VecDeque::new(),
@@ -221,7 +232,7 @@ impl Machine {
         if !self.admits(&message) {
             return;
         }
-        if let Err(fault) = self.allow_for_restores(&mut message) {
+        if let Err(fault) = self.adjust_message(&mut message) {
             self.fault = Some(fault);
             return;
         }
@@ -250,8 +261,8 @@ impl Machine {
             self.raw.tick();
             self.forget_silent_leader();
         }
-        self.restore.on_tick(self.raw.raft.leader_id != INVALID_ID);
-        if !self.restore.conflicting.is_empty() {
+        self.leaderless_ticks = if self.raw.raft.leader_id == INVALID_ID { self.leaderless_ticks + 1 } else { 0 };
+        if self.statuses.conflict_count() > 0 {
             self.review_statuses();
         }
         self.set_election_timeout();

@@ -85,7 +85,7 @@ impl Tail {
     /// The entries would leave a gap, start at or before `truncated`, or have decreasing terms.
     pub fn append(&mut self, entries: impl IntoIterator<Item = Entry>) -> Result<(), String> {
         for mut entry in entries {
-            let (index, term) = (entry.index, entry.term);
+            let Entry { index, term, .. } = entry;
             if index <= self.truncated.0 || index > self.last_index() + 1 {
                 return Err(format!("entry {index} after entries {} to {}", self.truncated.0 + 1, self.last_index()));
             }
@@ -95,7 +95,8 @@ impl Tail {
             if term < self.last_term() {
                 return Err(format!("entry {index} of term {term} after one of term {}", self.last_term()));
             }
-            // A small slice would keep the whole buffer alive into which it was read, and no limit counts that.
+            // The entry's bytes are copied, because a slice would keep alive the whole buffer into which it was read.
+            // No memory limit counts that buffer.
             entry.data = Bytes::copy_from_slice(&entry.data);
             entry.context = Bytes::copy_from_slice(&entry.context);
             self.bytes += entry_bytes(&entry);

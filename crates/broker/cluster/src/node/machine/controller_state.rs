@@ -99,7 +99,9 @@ impl Machine {
         let id = self.seed.wrapping_add(self.raw.raft.term);
         if self.proposed.level() >= level::HISTORIES
             && self.proposed.history().latest_term_id() != Some(id)
-            && (self.proposed.members().nth(1).is_some() || self.restore.is_copy || self.proposed.may_use_store())
+            && (self.proposed.members().nth(1).is_some()
+                || self.copy_state.is_member_copy()
+                || self.proposed.may_use_store())
         {
             // If raft does not accept the proposal now, it is repeated before the next one.
             let restored = self.restore_action(id);

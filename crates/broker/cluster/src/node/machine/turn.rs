@@ -55,7 +55,7 @@ impl Machine {
                 output.committed.push(now.since(waiting.submitted));
             }
         }
-        output.conflicts = self.restore.conflicting.len();
+        output.conflicts = self.statuses.conflict_count();
         output.led_term = (self.raw.raft.leader_id != 0).then_some(self.raw.raft.term);
         self.answer_up_to(acknowledged.min(self.image.version()));
         output

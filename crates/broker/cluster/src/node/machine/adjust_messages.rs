@@ -1,10 +1,12 @@
-//! Keeps raft safe when a voter's data directory was restored from an older copy. Raft assumes that a voter keeps the
-//! entries that it has acknowledged: the leader never sends them again, and its heartbeats commit them unseen.
+//! Adjusts and checks raft's incoming messages, so that raft stays safe when a voter's data directory was restored from
+//! an older copy. Raft assumes that a voter keeps the entries that it has acknowledged: the leader never sends them
+//! again, and its heartbeats commit them unseen.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a follower commits only entries that it knows to be the leader's; the leader sends again what a
 //! follower has lost; a node never follows a leader whose log contradicts the entries that the node knows as committed.
-//! *Not here*: the restored logs of partitions (`replication::probation`).
+//! *Not here*: which messages are withheld from raft altogether (`restore`); the restored logs of partitions
+//! (`replication::probation`).
 
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
@@ -12,11 +14,12 @@ use raft::eraftpb::{Message, MessageType};
 use super::Machine;
 
 impl Machine {
-    /// Prepares this node, and a peer's message, for raft's `step`.
+    /// Prepares a peer's message for raft's `step`, in case this node or the peer has lost entries in a restore. It may
+    /// change the message, or the leader's record of the sender's progress.
     ///
     /// # Errors
     /// The leader has lost committed entries. The message must be dropped, and the node must stop.
-    pub(super) fn allow_for_restores(&mut self, message: &mut Message) -> Result<(), String> {
+    pub(super) fn adjust_message(&mut self, message: &mut Message) -> Result<(), String> {
         if message.term < self.raw.raft.term {
             return Ok(());
         }
@@ -35,7 +38,8 @@ impl Machine {
         let log = &self.raw.raft.raft_log;
         if heartbeat.commit > log.committed && !log.match_term(heartbeat.commit, heartbeat.term) {
             heartbeat.set_msg_type(MessageType::MsgAppend);
-            (heartbeat.index, heartbeat.log_term) = (heartbeat.commit, heartbeat.term);
+            heartbeat.index = heartbeat.commit;
+            heartbeat.log_term = heartbeat.term;
         }
     }
 
@@ -54,6 +58,7 @@ impl Machine {
         }
     }
 
+    /// Fails if the leader's append contradicts an entry that this node knows as committed.
     fn check_committed(&self, append: &Message) -> Result<(), String> {
         let log = &self.raw.raft.raft_log;
         let entries = append.entries.iter().map(|entry| (entry.index, entry.term));
