@@ -16,6 +16,16 @@
 //! read_plan -> tail chunks, or segment files through the read cache, each batch checked -> records
 //! ```
 //!
+//! **The parts of a log.** `Log` connects parts that each own one kind of state. The main ones:
+//!
+//! | part | owns |
+//! |---|---|
+//! | `Segments` | the list of segments, and the compaction or truncation that is changing it |
+//! | `Tail` | the newest batches, in memory |
+//! | `FlushState` | how much of the log is durable, and which writes are in flight |
+//! | `LogAborts` | the aborted transactions, and the memory that they take |
+//! | `MaintenanceState` | whether a background step may be planned |
+//!
 //! **Driving a log.** After each [`Log::apply_flush`] and [`Log::apply_maintenance`], the caller checks
 //! [`Log::needs_flush`]: if it is true, the log must be part of the next flush cycle. Once a plan has started
 //! executing, it must run to completion.
@@ -36,11 +46,11 @@ mod file;
 mod files;
 mod first_seen;
 mod flush;
+mod flush_state;
 mod index_files;
 mod journalled;
 mod maintenance;
 mod name;
-mod offline;
 mod oldest;
 mod open;
 mod open_files;
@@ -83,7 +93,8 @@ pub(crate) use file::parse_segment_name;
 pub use files::{Excerpt, LogFiles};
 pub(crate) use flush::FlushWritten;
 pub use flush::{FlushPlan, LogOutcome};
-pub use journalled::{JournalShare, Unwritten};
+pub use flush_state::JournalShare;
+pub use journalled::Unwritten;
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 pub use open::{KnownPoints, OPENING_BYTES, OpenError, Opened, RecoveryReport};
 pub use outline::{ClosedSegment, Outline};
@@ -107,21 +118,20 @@ use model::epochs::EpochCache;
 
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
-use crate::index::AbortIndex;
 use crate::producers::ProducerTable;
+use aborts::LogAborts;
 use budgets::Charge;
 use clock::Moment;
 use compact::Compacted;
 use deleted::DeletedByReason;
 use file::SegmentFile;
 use first_seen::FirstSeen;
-use journalled::Journalled;
-use maintenance::Pauses;
+use flush_state::FlushState;
+use maintenance::MaintenanceState;
 use read::Cursor;
 use retain::Retention;
 use reuse::Spares;
 use save::Saved;
-use segment::Segment;
 use segments::Segments;
 use tail::Tail;
 
@@ -144,33 +154,21 @@ pub struct Log {
     /// Where recent reads of older records ended, so that the next read can begin there without a search.
     cursors: VecDeque<Cursor>,
     log_start_offset: i64,
-    /// The log's own segment files are durable up to here. The journal may have more: see `journalled`.
-    flushed_end_offset: i64,
-    journalled: Journalled,
     log_end_offset: i64,
-    producers: ProducerTable,
-    aborts: AbortIndex,
-    abort_charge: Charge,
-    spanning_abort_charge: Charge,
-    index_charge: Charge,
-    /// A repair has changed abort entries below this offset, and their files are not written yet.
-    stale_aborts_end: i64,
-    epochs: EpochCache,
-    offline: Option<DiskError>,
-    /// The shortage (space, descriptors or memory) that stopped the last flush. Appends are refused until a flush
-    /// succeeds.
-    shortage: Option<DiskError>,
-    /// Which maintenance steps are paused, and until when. Set when a step is postponed.
-    paused: Option<(Pauses, Moment)>,
-    /// When the log last had something to flush.
-    last_used: Option<Moment>,
     /// Recovery need not read the log below this offset.
     recovery_point: i64,
-    /// Must maintenance check whether a segment is due for renaming, sealing, replacement or removal?
-    has_chores: bool,
-    /// The end offset of the write to the log's own file that is in flight.
-    writing_to: Option<i64>,
-    maintenance_in_flight: bool,
+    flush: FlushState,
+    maintenance: MaintenanceState,
+    producers: ProducerTable,
+    aborts: LogAborts,
+    epochs: EpochCache,
+    /// The memory of the segments' indexes, as charged to the shard's budget.
+    index_charge: Charge,
+    /// The error that took the log offline, until the process restarts. A shortage of space, descriptors or memory
+    /// does not take a log offline.
+    offline: Option<DiskError>,
+    /// When the log last had something to flush.
+    last_used: Option<Moment>,
 }
 
 thread_local!(static NEXT_KEY: Cell<u64> = const { Cell::new(1) });
@@ -203,7 +201,7 @@ impl Log {
     pub fn offsets(&self) -> Offsets {
         Offsets {
             log_start_offset: self.log_start_offset,
-            flushed_end_offset: self.flushed_end_offset.max(self.journalled.durable.end_offset),
+            flushed_end_offset: self.flush.durable_end_offset(),
             log_end_offset: self.log_end_offset,
         }
     }
@@ -218,9 +216,9 @@ impl Log {
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: i64) {
         self.epochs.assign(epoch, start_offset);
         self.compacted.on_leading(start_offset);
-        self.has_chores |= !self.compacted.is_stored();
+        self.maintenance.note_chores_if(!self.compacted.is_stored());
     }
-    /// Below this offset the log, its producers and its epochs are durable. A checkpoint stores it.
+    /// The offset below which the log, its producers and its epochs are durable. A checkpoint stores this offset.
     pub fn recovery_point(&self) -> i64 {
         self.recovery_point
     }
@@ -230,7 +228,7 @@ impl Log {
     }
     /// Whether a segment may be due for maintenance.
     pub fn has_chores(&self) -> bool {
-        self.has_chores
+        self.maintenance.may_have_chores()
     }
     pub fn dir(&self) -> &Path {
         &self.dir
@@ -242,15 +240,8 @@ impl Log {
         self.config = config;
     }
 
-    fn active(&self) -> &Segment {
-        self.segments.back().expect("a log has a segment")
-    }
-    /// The index of the segment that holds `offset`, or will hold it.
-    fn segment_of(&self, offset: i64) -> usize {
-        self.segments.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
-    }
     fn segment_end_offset(&self, index: usize) -> i64 {
-        self.segments.get(index + 1).map_or(self.log_end_offset, |next| next.base_offset)
+        self.segments.end_offset_of(index, self.log_end_offset)
     }
     fn assert_offsets(&self) {
         let Offsets { log_start_offset, flushed_end_offset, log_end_offset } = self.offsets();

@@ -20,13 +20,85 @@ use std::ops::Range;
 
 use model::ProducerId;
 
-use super::Log;
+use super::budgets::Charge;
+use super::segments::Segments;
+use super::{Log, LogBudgets};
+use crate::index::{AbortEntry, AbortIndex};
 
 /// An aborted transaction, as a fetch response lists it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Aborted {
     pub producer_id: ProducerId,
     pub first_offset: i64,
+}
+
+/// The aborted transactions of one log, each as an *abort entry*, and their charges to the shard's memory budgets. Each
+/// segment records whether its entries are in memory ([`Paging`]).
+pub(super) struct LogAborts {
+    /// The entries that are in memory.
+    entries: AbortIndex,
+    /// The memory of all `entries`.
+    charge: Charge,
+    /// The memory of the entries whose transactions span segments. These entries can never leave the memory.
+    spanning_charge: Charge,
+    /// A repair has changed entries below this offset, and their `.txnindex` files are not written yet. Otherwise 0.
+    stale_files_end: i64,
+}
+
+impl LogAborts {
+    /// Charges nothing to the budgets before the first [`LogAborts::fit_budget`].
+    pub(super) fn new(entries: AbortIndex, budgets: &LogBudgets) -> LogAborts {
+        LogAborts {
+            entries,
+            charge: Charge::new(&budgets.aborts),
+            spanning_charge: Charge::new(&budgets.spanning_aborts),
+            stale_files_end: 0,
+        }
+    }
+
+    /// The entries that are in memory.
+    #[inline]
+    pub(super) fn entries(&self) -> &AbortIndex {
+        &self.entries
+    }
+
+    /// Adds the entry of an appended abort marker. Returns whether the entries now take more memory.
+    #[inline]
+    pub(super) fn add(&mut self, entry: AbortEntry) -> bool {
+        let bytes_before = self.entries.memory_bytes();
+        self.entries.insert(entry);
+        self.entries.memory_bytes() != bytes_before
+    }
+
+    /// Removes the entries whose markers lie below `offset`.
+    pub(super) fn remove_below(&mut self, offset: i64) {
+        self.entries.remove(i64::MIN..offset);
+    }
+
+    /// Removes the entries below `compacted_end`, because compaction has removed the records of their transactions.
+    /// The first `clean_count` segments lie below that offset, and so have no entries left to load.
+    pub(super) fn remove_compacted(&mut self, compacted_end: i64, clean_count: usize, segments: &mut Segments) {
+        self.remove_below(compacted_end);
+        segments.iter_mut().take(clean_count).for_each(|segment| segment.aborts = Paging::InMemory);
+    }
+
+    /// Takes over the entries that a truncation has left. `paging` says where the entries of the oldest segments are;
+    /// those of all later segments are among `entries`.
+    pub(super) fn on_truncated(&mut self, entries: AbortIndex, paging: Vec<Paging>, segments: &mut Segments) {
+        self.entries = entries;
+        let paging = paging.into_iter().chain(std::iter::repeat(Paging::InMemory));
+        segments.iter_mut().zip(paging).for_each(|(segment, paging)| segment.aborts = paging);
+    }
+
+    /// The indexes of the segments whose `.txnindex` files must be written when the segment at `index` is sealed: that
+    /// segment, and the later ones whose entries a repair has changed.
+    pub(super) fn files_to_write_with(&self, index: usize, segments: &Segments) -> Range<usize> {
+        index..index.max(segments.index_holding(self.stale_files_end - 1)) + 1
+    }
+    /// Records that the files named by [`LogAborts::files_to_write_with`] are written.
+    pub(super) fn on_stale_files_written(&mut self) {
+        self.stale_files_end = 0;
+    }
 }
 
 impl Log {
@@ -38,20 +110,16 @@ impl Log {
     /// The aborted transactions that may have records among `offsets`, which [`Log::end_within_aborts`] has limited. Call
     /// this when the read is planned: compaction may remove entries while the read still has the old segment.
     pub fn aborted(&self, offsets: Range<i64>) -> Vec<Aborted> {
-        let entries = self.aborts.overlapping(offsets);
+        let entries = self.aborts.entries().overlapping(offsets);
         entries.map(|entry| Aborted { producer_id: entry.producer_id, first_offset: entry.first_offset }).collect()
     }
 
     /// Where a read of `offsets` must end to have at most `count` abort markers, which is at least 1, and only records
     /// whose entries are in memory: see [`Log::aborts_plan`].
     pub fn end_within_aborts(&self, offsets: Range<i64>, count: usize) -> i64 {
-        let mut ahead = self.segments.range(self.segment_of(offsets.start)..);
-        let unloaded = ahead.find(|segment| !segment.aborts.is_loaded()).map_or(i64::MAX, |it| it.base_offset);
-        let end_offset = offsets.end.min(unloaded.max(offsets.start));
-        self.aborts
-            .marked_in(offsets.start..end_offset)
-            .nth(count - 1)
-            .map_or(end_offset, |entry| entry.marker_offset + 1)
+        let end_offset = offsets.end.min(self.segments.loaded_aborts_end(offsets.start));
+        let mut markers = self.aborts.entries().marked_in(offsets.start..end_offset);
+        markers.nth(count - 1).map_or(end_offset, |entry| entry.marker_offset + 1)
     }
 
     /// Whether the log had a transaction below its recovery point. The checkpoint keeps this: otherwise a log whose

@@ -69,9 +69,9 @@ impl Log {
         self.refuse_unless_writable()?;
         let placed = BatchHeader { base_offset: self.log_end_offset, leader_epoch, ..*header };
         assert!(self.epochs.latest().is_none_or(|latest| latest <= leader_epoch), "leader epochs never fall");
-        let (base_offset, last_offset) = (placed.base_offset, placed.last_offset());
+        let appended = Appended { base_offset: placed.base_offset, last_offset: placed.last_offset() };
         self.push(batch, &placed, now_ms)?;
-        Ok(Appended { base_offset, last_offset })
+        Ok(appended)
     }
 
     /// Appends a leader's batches unchanged. Returns the new log end offset.
@@ -84,7 +84,7 @@ impl Log {
             if rest.len() < header.batch_bytes {
                 return Err(BatchError::Truncated { have: rest.len(), need: header.batch_bytes }.into());
             }
-            let (record_count, last_offset_delta) = (header.record_count, header.last_offset_delta);
+            let BatchHeader { record_count, last_offset_delta, .. } = header;
             if last_offset_delta < 0 {
                 return Err(BatchError::Count { record_count, last_offset_delta }.into());
             }
@@ -105,7 +105,8 @@ impl Log {
     pub fn inherit_producers(&mut self, snapshot: &[u8]) -> Result<(), SnapshotError> {
         // Recovery cannot find these batches in the log.
         if self.producers.inherit(snapshot, self.log_end_offset)? {
-            (self.saved.is_awaited, self.has_chores) = (true, true);
+            self.saved.is_awaited = true;
+            self.maintenance.note_chores();
             // An empty log has no directory for the snapshot yet.
             self.retention.wants_active_file |= !self.dir.is_made();
         }
@@ -116,7 +117,7 @@ impl Log {
         if self.offline.is_some() {
             return Err(AppendError::Offline);
         }
-        if self.shortage.is_some() { Err(AppendError::NoSpace) } else { Ok(()) }
+        if self.flush.shortage().is_some() { Err(AppendError::NoSpace) } else { Ok(()) }
     }
 
     /// Puts a batch at the end of the log. `header` is the header to be stored.
@@ -137,7 +138,8 @@ impl Log {
         } else if let Some(begun) = &mut active.begun {
             begun.on_later_batch(header.max_timestamp);
         }
-        (active.seen_ms, active.in_use) = (now_ms, true);
+        active.seen_ms = now_ms;
+        active.in_use = true;
         let index_bytes = active.index_bytes();
         active.grow(header);
         let mut has_allocated = active.index_bytes() != index_bytes;
@@ -145,9 +147,7 @@ impl Log {
         self.epochs.assign(header.leader_epoch, header.base_offset);
         let marker = if header.is_control() { batch::read_marker(bytes) } else { None };
         if let Some(entry) = self.producers.apply(header, marker, now_ms) {
-            let abort_bytes = self.aborts.memory_bytes();
-            self.aborts.insert(entry);
-            has_allocated |= self.aborts.memory_bytes() != abort_bytes;
+            has_allocated |= self.aborts.add(entry);
         }
         self.log_end_offset = header.end_offset();
         if has_allocated {
@@ -161,16 +161,16 @@ impl Log {
     /// (by their timestamps, as in Kafka), on its abort entries, and on the 32 bits that index files have for positions
     /// and offsets.
     fn is_full_for(&self, header: &BatchHeader, now_ms: i64) -> bool {
-        let active = self.active();
+        let active = self.segments.active();
         let bytes_after = active.bytes + header.batch_bytes as u64;
         // A segment of unknown age is rolled: otherwise its age would begin anew with every restart.
         let has_span = |begun: Begun| begun.span_ms(header.max_timestamp, now_ms) > self.config.segment_ms;
         let is_old = active.begun.is_none_or(has_span);
-        let has_many_aborts = header.is_transactional() && self.is_full_of_aborts();
+        let has_many_aborts = header.is_transactional() && self.aborts.wants_roll(active, &self.producers);
         active.bytes > 0
             && (bytes_after > self.config.segment_bytes
                 || bytes_after > i32::MAX as u64
                 || header.last_offset() - active.base_offset > i64::from(i32::MAX)
-                || ((is_old || has_many_aborts) && !self.is_sealing_late()))
+                || ((is_old || has_many_aborts) && !self.segments.is_sealing_late()))
     }
 }

@@ -31,7 +31,7 @@ pub struct NewBlock {
 impl Log {
     /// As [`Log::aborted`], for [`NewBlock::of`].
     pub fn abort_entries(&self, offsets: Range<i64>) -> Vec<AbortEntry> {
-        self.aborts.overlapping(offsets).copied().collect()
+        self.aborts.entries().overlapping(offsets).copied().collect()
     }
 }
 

@@ -14,6 +14,7 @@ use model::log::LogLimits;
 
 use super::Log;
 use super::open_files::OpenFiles;
+use super::segments::Segments;
 use super::sparse::SparseIndex;
 
 pub struct LogBudgets {
@@ -93,23 +94,27 @@ impl Log {
     /// Thins the indexes if they take more than the log's share of a budget that is nearly used up.
     pub fn fit_indexes(&mut self) {
         let Some(share) = self.index_charge.exceeded_share() else { return };
-        let each = share / self.indexes().count().max(1);
+        let each = share / self.segments.indexes().count().max(1);
         self.segments.iter_mut().flat_map(|segment| &mut segment.index).for_each(|index| index.shrink(each));
-        self.count_indexes();
+        self.index_charge.set(self.segments.spare_index_bytes());
     }
 
-    /// Indexes or abort entries may have grown or shrunk.
+    /// Charges the log's indexes and abort entries to their budgets anew, and shrinks them if they take too much. Call
+    /// this after either has changed in size.
     pub(super) fn settle_budgets(&mut self) {
-        self.count_indexes();
+        self.index_charge.set(self.segments.spare_index_bytes());
         self.fit_indexes();
         self.fit_aborts();
     }
+}
 
-    fn count_indexes(&mut self) {
-        self.index_charge.set(self.indexes().map(SparseIndex::spare_bytes).sum());
+impl Segments {
+    /// The memory that thinning the segments' indexes could free.
+    fn spare_index_bytes(&self) -> usize {
+        self.indexes().map(SparseIndex::spare_bytes).sum()
     }
 
     fn indexes(&self) -> impl Iterator<Item = &SparseIndex> {
-        self.segments.iter().flat_map(|segment| &segment.index)
+        self.iter().flat_map(|segment| &segment.index)
     }
 }

@@ -94,7 +94,7 @@ pub(super) struct Source {
     pub(super) file: Rc<SegmentFile>,
     pub(super) key: u64,
     pub(super) end: u64,
-    /// The budget that reads wait for; by default none.
+    /// The drive whose budget for background work a read of this file waits for. By default, reads do not wait.
     pub(super) drive: DriveShare,
 }
 
@@ -189,7 +189,8 @@ impl ReadCache {
         if let Some(page) = ready().await {
             return Ok(page);
         }
-        // The page is not reserved during this wait, so that a reader that producers wait for can overtake.
+        // The page is not marked as loading while this read waits for the drive's budget. So an urgent reader, which
+        // producers wait for, can load the same page first.
         let claim = source.drive.claim(Lane::Transfer, wanted);
         claim.admitted().await;
         if let Some(page) = ready().await {

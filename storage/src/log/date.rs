@@ -7,10 +7,10 @@ use std::rc::Rc;
 
 use records::batch::BatchHeader;
 
-use super::Log;
 use super::file::SegmentFile;
 use super::maintenance::StepError;
-use super::segment::Begun;
+use super::segment::{Begun, Segment};
+use super::segments::Segments;
 use super::sparse::SparseIndex;
 use crate::disk::{BLOCK_BYTES, OpenMode};
 
@@ -29,6 +29,10 @@ pub(super) struct Timestamps {
 }
 
 impl Date {
+    pub(super) fn of(segment: &Segment) -> Date {
+        Date { file: Rc::clone(&segment.file), bytes: segment.bytes }
+    }
+
     pub(super) async fn execute(&self) -> Result<Timestamps, StepError> {
         let index = SparseIndex::read(&self.file, self.bytes, 1).await?;
         let max = index.map(|index| index.newest().map_or(-1, |(timestamp, _)| timestamp));
@@ -36,16 +40,10 @@ impl Date {
         let block = file.read_at(0, BLOCK_BYTES).await?;
         Ok(Timestamps { first: BatchHeader::parse(&block).map_or(-1, |header| header.max_timestamp), max })
     }
-}
 
-impl Log {
-    /// Returns a step for a segment whose age retention or compaction needs.
-    pub(super) fn date_due(&self) -> Option<Date> {
-        let undated = self.undated_for_retention().or_else(|| self.undated_for_compaction());
-        undated.map(|segment| Date { file: Rc::clone(&segment.file), bytes: segment.bytes })
-    }
-    pub(super) fn on_dated(&mut self, date: &Date, Timestamps { first, max }: Timestamps) {
-        if let Some(segment) = self.segments.iter_mut().find(|segment| Rc::ptr_eq(&segment.file, &date.file)) {
+    /// Stores the timestamps in the segment, unless the segment has left the log meanwhile.
+    pub(super) fn apply(&self, Timestamps { first, max }: Timestamps, segments: &mut Segments) {
+        if let Some(segment) = segments.iter_mut().find(|segment| Rc::ptr_eq(&segment.file, &self.file)) {
             segment.max_timestamp = max;
             segment.has_files &= max.is_some();
             let seen_ms = segment.seen_ms;

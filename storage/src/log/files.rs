@@ -67,8 +67,8 @@ pub struct Excerpt {
 impl Log {
     /// The segment that holds `offset`, as far as its own file has it; none if the file ends before that offset.
     pub fn files_at(&self, offset: i64) -> LogFiles {
-        let index = self.segment_of(offset);
-        let is_stored = offset.max(self.segments[index].base_offset) < self.flushed_end_offset;
+        let index = self.segments.index_holding(offset);
+        let is_stored = offset.max(self.segments[index].base_offset) < self.flush.files_end_offset();
         self.files(index..index + usize::from(is_stored), Rc::default())
     }
 
@@ -77,7 +77,7 @@ impl Log {
             let segment = &self.segments[index];
             StoredSegment {
                 file: Rc::clone(&segment.file),
-                offsets: segment.base_offset..self.segment_end_offset(index).min(self.flushed_end_offset),
+                offsets: segment.base_offset..self.segment_end_offset(index).min(self.flush.files_end_offset()),
                 bytes: segment.flushed_bytes,
                 index: segment.index.clone(),
                 seen_ms: segment.seen_ms,
@@ -123,7 +123,8 @@ impl LogFiles {
     /// Reads the first of `offsets`, up to damage, the end of a segment, or about `bytes_max`.
     pub async fn excerpt(&self, offsets: Range<i64>, bytes_max: usize) -> Result<Excerpt, DiskError> {
         let start = offsets.start.max(self.log_start_offset);
-        let (mut batches, mut resumes_at) = (Vec::new(), offsets.end);
+        let mut batches = Vec::new();
+        let mut resumes_at = offsets.end;
         if let Some(mut walk) = self.walk(start).await? {
             while walk.offsets().start.max(start) < offsets.end && batches.len() < bytes_max {
                 match walk.next().await? {

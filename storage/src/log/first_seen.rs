@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
-use super::Log;
 use super::maintenance::StepError;
 use super::segment::Segment;
+use super::segments::Segments;
 use super::small;
 use crate::data_dir::home::Home;
 use crate::disk::{Disk, DiskError};
@@ -40,6 +40,26 @@ pub(super) struct NoteFirstSeen {
 }
 
 impl NoteFirstSeen {
+    /// Returns a step that stores all first-seen times, if one is missing for a segment that has stopped growing. This
+    /// includes an active segment written by an earlier process, because it is rolled before the next append.
+    pub(super) fn due(segments: &Segments, stored: &FirstSeen, disk: &Disk, dir: &Rc<Home>) -> Option<NoteFirstSeen> {
+        let has_no_timestamp = |segment: &&Segment| segment.bytes > 0 && segment.max_timestamp == Some(-1);
+        let active_base_offset = segments.active().base_offset;
+        let grows = |segment: &Segment| segment.in_use && segment.base_offset == active_base_offset;
+        let without_timestamp = segments.iter().filter(has_no_timestamp).filter(|segment| !grows(segment));
+        let times = without_timestamp.filter_map(|segment| Some((segment.base_offset, segment.newest_ms()?)));
+        let times: FirstSeen = times.collect();
+        let is_due = times.keys().any(|base_offset| !stored.contains_key(base_offset));
+        // The log's first flush creates the directory.
+        let is_due = is_due && dir.is_made();
+        is_due.then(|| NoteFirstSeen { disk: disk.clone(), dir: Rc::clone(dir), times })
+    }
+
+    /// Records the times that the executed step has stored.
+    pub(super) fn apply(self, stored: &mut FirstSeen) {
+        *stored = self.times;
+    }
+
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let lines = self.times.iter().map(|(base_offset, seen_ms)| format!("{base_offset} {seen_ms}\n"));
         let text = format!("{FORMAT}\n{}", lines.collect::<String>());
@@ -81,26 +101,6 @@ impl Segment {
             self.seen_ms = now_ms;
         }
         Some(now_ms.saturating_sub(self.newest_ms().unwrap_or(self.seen_ms)))
-    }
-}
-
-impl Log {
-    /// Returns a step that stores all first-seen times, if one is missing for a segment that has stopped growing. This
-    /// includes an active segment written by an earlier process, because it is rolled before the next append.
-    pub(super) fn note_first_seen_due(&self) -> Option<NoteFirstSeen> {
-        let has_no_timestamp = |segment: &&Segment| segment.bytes > 0 && segment.max_timestamp == Some(-1);
-        let active_base_offset = self.active().base_offset;
-        let grows = |segment: &Segment| segment.in_use && segment.base_offset == active_base_offset;
-        let without_timestamp = self.segments.iter().filter(has_no_timestamp).filter(|segment| !grows(segment));
-        let times = without_timestamp.filter_map(|segment| Some((segment.base_offset, segment.newest_ms()?)));
-        let times: FirstSeen = times.collect();
-        let is_due = times.keys().any(|base_offset| !self.first_seen.contains_key(base_offset));
-        // The log's first flush creates the directory.
-        let is_due = is_due && self.dir.is_made();
-        is_due.then(|| NoteFirstSeen { disk: self.disk.clone(), dir: Rc::clone(&self.dir), times })
-    }
-    pub(super) fn on_first_seen_noted(&mut self, noted: NoteFirstSeen) {
-        self.first_seen = noted.times;
     }
 }
 

@@ -1,9 +1,10 @@
 //! A log's write to its own file: its oldest unflushed chunks, and then a flush of that file.
 //!
 //! *Which core*: the log's; the plan owns what it writes, so that the log can be used while it runs.
-//! *Invariants*: `flushed_end_offset` moves only when the write is durable. A log has at most one such write in flight,
-//! so recovery finds at most one torn write.
-//! *Not here*: the other logs (`flush_cycle`), writes to the journal (journalled).
+//! *Invariants*: a log has at most one such write in flight, so recovery finds at most one torn write. A failed write
+//! takes the log offline, unless the cause is a shortage of space, descriptors or memory.
+//! *Not here*: the other logs (`flush_cycle`), writes to the journal (journalled), how much is durable
+//! (`flush_state`), a failed flush, which fails the whole directory (the shard).
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -15,7 +16,7 @@ use super::clock::Moment;
 use super::file::SegmentFile;
 use super::reuse::{EndTable, Reused};
 use super::{Log, allocate};
-use crate::disk::{Blocks, Device, DiskError, File};
+use crate::disk::{Blocks, Device, DiskError, File, IoBuffer};
 
 /// What a log writes to its own file.
 pub struct FlushPlan {
@@ -34,7 +35,7 @@ pub struct FlushPlan {
 /// A plan whose write has succeeded or failed.
 pub(crate) struct FlushWritten {
     plan: FlushPlan,
-    /// The flush takes the handle.
+    /// The file that was written, until [`FlushWritten::flush`] takes it.
     written: Result<Cell<Option<File>>, DiskError>,
 }
 
@@ -118,27 +119,27 @@ impl Log {
     /// retries [`Log::flush_plan`] after a while.
     #[inline]
     pub fn needs_flush(&self) -> bool {
-        let covered_end = self.writing_to.unwrap_or(self.flushed_end_offset).max(self.journalled.planned_end_offset());
-        self.shortage.is_none() && self.is_writable() && covered_end < self.log_end_offset
+        self.flush.shortage().is_none() && self.is_writable() && self.flush.planned_end_offset() < self.log_end_offset
     }
     /// The shortage (space, a descriptor or memory) that stopped the last flush. Appends are refused while there is
     /// one; the caller may try [`Log::flush_plan`] again after a while.
     pub fn shortage(&self) -> Option<&DiskError> {
-        self.shortage.as_ref()
+        self.flush.shortage()
     }
+    /// Whether the log's own files lack batches, and a write to them may begin now.
     pub(super) fn can_write(&self) -> bool {
-        !self.is_flushed() && self.writing_to.is_none() && self.is_writable()
+        !self.is_flushed() && !self.flush.is_writing() && self.is_writable()
     }
     fn is_writable(&self) -> bool {
         self.offline.is_none() && self.segments.truncating_to().is_none()
     }
-    /// The log's first write creates its directory, which takes several flushes.
+    /// Whether the log's directory exists. If not, the log's first write creates it, which takes several flushes.
     pub fn has_directory(&self) -> bool {
         self.dir.is_made()
     }
     /// Whether all records are durable in the log's own files.
     pub fn is_flushed(&self) -> bool {
-        self.flushed_end_offset == self.log_end_offset
+        self.flush.files_end_offset() == self.log_end_offset
     }
 
     /// Plans this flush cycle's write, which the caller passes to [`crate::flush_cycle::flush`]. Returns `None` if the
@@ -148,19 +149,24 @@ impl Log {
         if !self.can_write() {
             return None;
         }
-        let next = self.tail.next_to_flush(self.flushed_end_offset);
+        let next = self.tail.next_to_flush(self.flush.files_end_offset());
         let (position, mut blocks, last) = next.expect("what is not flushed is in memory");
-        let (file, mut end_offset, mut used_end) = (Rc::clone(&last.file), last.end_offset, last.end_position());
-        if self.shortage.is_some()
-            && let Some((journalled, upto)) =
-                self.only_journalled(position, &blocks.pieces().concat()[..(used_end - position) as usize])
+        let file = Rc::clone(&last.file);
+        let mut end_offset = last.end_offset;
+        let mut used_end = last.end_position();
+        if self.flush.shortage().is_some()
+            && let Some(journalled) = self.flush.durable_only_in_journal()
+            && (position..=used_end).contains(&journalled.end_position)
         {
-            blocks = journalled.into();
-            (end_offset, used_end) = (upto.end_offset, upto.end_position);
+            // The space for the batches in the journal is allocated, so they can be written even when the disk is full.
+            let memory = blocks.pieces().concat();
+            blocks = IoBuffer::padded(&memory[..(journalled.end_position - position) as usize]).into();
+            end_offset = journalled.end_offset;
+            used_end = journalled.end_position;
         }
         let write = position..position + blocks.bytes() as u64;
         let allocate = allocate::due(write, file.allocated_end.get(), self.config.segment_bytes);
-        self.writing_to = Some(end_offset);
+        self.flush.begin_write(end_offset);
         self.last_used = Some(Moment::at(monotonic_ms));
         let reused =
             file.reused().inspect(|reused| reused.mark.on_planned(blocks.clone(), position, used_end, end_offset));
@@ -179,28 +185,28 @@ impl Log {
     /// Applies the outcome of a flush cycle. Returns the new flushed end offset, which has not moved if there is a
     /// [`Log::shortage`]. After an error the log stays offline.
     pub fn apply_flush(&mut self, outcome: LogOutcome) -> Result<i64, DiskError> {
-        assert_eq!(self.writing_to.take(), Some(outcome.end_offset), "a flush ended that had not begun");
-        if let Err(error) = outcome.result {
-            self.on_write_error(&error);
-            let stays = error.is_shortage();
-            return if stays { Ok(self.offsets().flushed_end_offset) } else { Err(error) };
+        self.flush.end_write(outcome.end_offset, &outcome.result);
+        match outcome.result {
+            Ok(()) => {}
+            Err(error) if error.is_shortage() => return Ok(self.flush.durable_end_offset()),
+            Err(error) => {
+                self.offline.get_or_insert_with(|| error.clone());
+                return Err(error);
+            }
         }
-        self.shortage = None;
         if outcome.allocated_end > outcome.file.allocated_end.get() {
             outcome.file.allocated_end.set(outcome.allocated_end);
             // The disk is not full. A write to space that was allocated before would not show that.
-            self.paused = None;
+            self.maintenance.on_space_available();
         }
         outcome.file.reused().inspect(|reused| reused.mark.durable_end.set(outcome.used_end));
-        self.flushed_end_offset = outcome.end_offset;
-        self.journalled.release_below(self.flushed_end_offset);
         if let Some(segment) = self.segments.iter_mut().rfind(|segment| Rc::ptr_eq(&segment.file, &outcome.file)) {
             let flushed = std::mem::replace(&mut segment.flushed_bytes, outcome.used_end)..outcome.used_end;
             self.cache.on_flushed(&segment.file, flushed, |page| self.tail.copy(&segment.file, page));
         }
-        self.close_rolled();
+        self.segments.close_rolled_files(self.flush.files_end_offset());
         self.limit_tail();
         self.assert_offsets();
-        Ok(self.offsets().flushed_end_offset)
+        Ok(self.flush.durable_end_offset())
     }
 }

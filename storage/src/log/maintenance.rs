@@ -3,7 +3,12 @@
 //! *Which core*: the log's.
 //! *Invariants*: at most one step is in flight per log; a flush never waits for a step. After a shortage, only the steps
 //! that need space pause; deletion goes on, because it frees space.
-//! *Not here*: what each step does (name, roll, seal, save, retain, reuse, replace, date, first_seen).
+//! *Not here*: what each step does (name, roll, seal, save, retain, reuse, replace, date, first_seen); pauses and the
+//! step in flight (`state`).
+
+mod state;
+
+pub(super) use state::MaintenanceState;
 
 use super::Log;
 use super::aborts::{AbortsDone, AbortsPlan};
@@ -21,24 +26,12 @@ use super::roll::Prepare;
 use super::save::Save;
 use super::seal::Seal;
 use crate::disk::DiskError;
-
-/// After a postponed step, the steps that may fail for the same reason wait this long.
-const POSTPONED_MS: i64 = 1_000;
+use state::{PausedSteps, StepPause};
 
 /// A maintenance step. It runs without borrowing the log.
 pub struct MaintenancePlan {
     step: Step,
-    planned: Moment,
-    pauses: Pauses,
-}
-
-/// Which steps wait after a shortage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pauses {
-    /// The steps that need space.
-    Writing,
-    /// All steps. Used when even a step that needs no disk space has failed, for example for lack of a descriptor.
-    All,
+    pause_if_postponed: StepPause,
 }
 
 enum Step {
@@ -60,8 +53,7 @@ enum Step {
 /// A step that has been executed.
 pub struct MaintenanceDone {
     outcome: Result<StepDone, StepError>,
-    planned: Moment,
-    pauses: Pauses,
+    pause_if_postponed: StepPause,
 }
 
 /// An executed step and its result.
@@ -117,7 +109,8 @@ pub enum MaintenanceError {
 }
 
 impl MaintenancePlan {
-    /// Whether the step saves the log's state. No append waits for that, but a deletion may.
+    /// Whether the step saves the log's producers and leader epochs. No append waits for such a save, but the deletion
+    /// of a segment may.
     pub fn is_save(&self) -> bool {
         matches!(self.step, Step::Save(_))
     }
@@ -137,7 +130,7 @@ impl MaintenancePlan {
             Step::NoteFirstSeen(step) => step.execute().await.map(|()| StepDone::NoteFirstSeen(step)),
             Step::StoreProgress(step) => step.execute().await.map(|()| StepDone::StoreProgress(step)),
         };
-        MaintenanceDone { outcome, planned: self.planned, pauses: self.pauses }
+        MaintenanceDone { outcome, pause_if_postponed: self.pause_if_postponed }
     }
 }
 
@@ -154,7 +147,7 @@ impl MaintenanceDone {
 
 impl Log {
     pub fn is_in_maintenance(&self) -> bool {
-        self.maintenance_in_flight
+        self.maintenance.is_step_in_flight()
     }
 
     /// The next step that is due, most urgent first; `None` if none is due or one is in flight. The caller calls this
@@ -162,43 +155,42 @@ impl Log {
     /// postponed step. A call without a due step costs a few comparisons. `monotonic_ms` is the time on a monotonic
     /// clock.
     pub fn maintenance_plan(&mut self, monotonic_ms: i64) -> Option<MaintenancePlan> {
-        if self.maintenance_in_flight || self.segments.truncating_to().is_some() || self.offline.is_some() {
+        if self.maintenance.is_step_in_flight() || self.segments.truncating_to().is_some() || self.offline.is_some() {
             return None;
         }
         let now = Moment::at(monotonic_ms);
         let step = self.step_due(now)?;
-        self.maintenance_in_flight = true;
         let needs_space = matches!(
             step,
             Step::Prepare(_) | Step::Seal(_) | Step::Save(_) | Step::NoteFirstSeen(_) | Step::StoreProgress(_)
         );
-        Some(MaintenancePlan { step, planned: now, pauses: if needs_space { Pauses::Writing } else { Pauses::All } })
+        Some(MaintenancePlan { step, pause_if_postponed: self.maintenance.begin_step(needs_space, now) })
     }
 
     fn step_due(&mut self, now: Moment) -> Option<Step> {
-        let paused = self.paused.filter(|(_, until)| now < *until).map(|(pauses, _)| pauses);
-        if paused == Some(Pauses::All) {
+        let paused = self.maintenance.paused_steps(now);
+        if paused == Some(PausedSteps::All) {
             return None;
         }
         if let Some(step) = self.discard_due(now) {
             return Some(Step::Discard(step));
         }
         if paused.is_some() {
-            return if self.has_chores { self.freeing_step_due(now) } else { None };
+            return if self.maintenance.may_have_chores() { self.freeing_step_due(now) } else { None };
         }
-        if let Some(step) = self.prepare_due() {
+        if let Some(step) = Prepare::due(&self.segments, self.prepared.is_some(), &self.spares, &self.config) {
             return Some(Step::Prepare(step));
         }
-        let chore = if self.has_chores { self.chore_due(now) } else { None };
+        let chore = if self.maintenance.may_have_chores() { self.chore_due(now) } else { None };
         chore.or_else(|| self.save_due(now).map(Step::Save))
     }
     /// Returns a due step that helps to free disk space and needs none itself.
     fn freeing_step_due(&mut self, now: Moment) -> Option<Step> {
-        if let Some(step) = self.name_due() {
+        if let Some(step) = Name::due(&self.segments, self.flush.files_end_offset()) {
             return Some(Step::Name(step));
         }
-        // Before all steps that take a rolled segment for an ordinary file.
-        if let Some(step) = self.cut_due() {
+        // A reused file must lose its old bytes first: the later steps assume that a rolled segment has none.
+        if let Some(step) = Cut::due(&self.segments, self.flush.files_end_offset()) {
             return Some(Step::Cut(step));
         }
         if let Some(step) = self.remove_due(now) {
@@ -207,13 +199,17 @@ impl Log {
         if let Some(step) = self.replace_due() {
             return Some(Step::Replace(step));
         }
-        if let Some(step) = self.date_due() {
-            return Some(Step::Date(step));
+        let undated = self.retention.undated_segment(&self.segments, &self.config);
+        if let Some(segment) = undated.or_else(|| self.undated_for_compaction()) {
+            return Some(Step::Date(Date::of(segment)));
         }
-        self.create_file_due().map(Step::CreateFile).or_else(|| self.load_aborts_due().map(Step::LoadAborts))
+        if let Some(step) = CreateFile::due(&self.segments, &self.retention, self.flush.files_end_offset()) {
+            return Some(Step::CreateFile(step));
+        }
+        self.load_aborts_due().map(Step::LoadAborts)
     }
-    /// Returns a step for a segment other than the active one. Clears `has_chores` if no step is due or waiting, so
-    /// that the segments are not searched again each time.
+    /// Returns a step for a segment other than the active one. If no step is due or waiting, later calls of
+    /// [`Log::maintenance_plan`] skip this search.
     fn chore_due(&mut self, now: Moment) -> Option<Step> {
         if let Some(step) = self.freeing_step_due(now) {
             return Some(step);
@@ -224,30 +220,27 @@ impl Log {
         if let Some(step) = self.load_aborts_due() {
             return Some(Step::LoadAborts(step));
         }
-        if let Some(step) = self.note_first_seen_due() {
+        if let Some(step) = NoteFirstSeen::due(&self.segments, &self.first_seen, &self.disk, &self.dir) {
             return Some(Step::NoteFirstSeen(step));
         }
-        if let Some(step) = self.store_progress_due() {
+        if let Some(step) = StoreProgress::due(&self.compacted, &self.disk, &self.dir) {
             return Some(Step::StoreProgress(step));
         }
-        let mut closed = self.segments.iter().take(self.segments.len() - 1);
-        // `has_chores` stays true while a step waits for a flush or for saved state.
-        self.has_chores = !closed.all(|segment| segment.has_files)
-            || self.active().file.place.get() == FileState::Prepared
+        let is_any_waiting = !self.segments.closed().all(|segment| segment.has_files)
+            || self.segments.active().file.place.get() == FileState::Prepared
             || !self.compacted.is_stored()
             || self.awaits_deletion();
+        self.maintenance.on_no_chore_due(is_any_waiting);
         None
     }
 
     /// Applies an executed step. Afterwards the log may need a flush ([`Log::needs_flush`]).
     pub fn apply_maintenance(&mut self, done: MaintenanceDone) -> Result<(), MaintenanceError> {
-        assert!(self.maintenance_in_flight, "a step ended that had not begun");
-        self.maintenance_in_flight = false;
+        self.maintenance.end_step();
         match done.outcome.and_then(|step| self.apply_step(step)) {
             Ok(()) => Ok(()),
             Err(StepError::Disk(error)) if error.can_be_retried() => {
-                let is_first = self.paused.is_none();
-                self.paused = Some((done.pauses, done.planned.after_ms(POSTPONED_MS)));
+                let is_first = self.maintenance.postpone(done.pause_if_postponed);
                 Err(MaintenanceError::Postponed { error, is_first })
             }
             Err(error) => Err(self.on_step_failed(error)),
@@ -257,17 +250,19 @@ impl Log {
     fn apply_step(&mut self, done: StepDone) -> Result<(), StepError> {
         match done {
             StepDone::Name | StepDone::Cut => {}
-            StepDone::Prepare(step) => self.on_prepared(&step),
-            StepDone::Seal(step, max_timestamp) => self.on_sealed(&step, max_timestamp),
+            StepDone::Prepare(step) => self.prepared = Some(step.apply(&mut self.spares)),
+            StepDone::Seal(step, max_timestamp) => step.apply(max_timestamp, &mut self.segments, &mut self.aborts),
             StepDone::Save(step) => self.on_saved(step),
             StepDone::Remove(spare) => self.on_removed(spare),
             StepDone::Discard => self.spares.on_discarded(),
             StepDone::Replace(step) => self.on_replaced(*step),
-            StepDone::CreateFile => self.on_file_created(),
-            StepDone::LoadAborts(done) => self.on_aborts_loaded(done)?,
-            StepDone::Date(step, timestamps) => self.on_dated(&step, timestamps),
-            StepDone::NoteFirstSeen(step) => self.on_first_seen_noted(step),
-            StepDone::StoreProgress(step) => self.on_progress_stored(&step),
+            StepDone::CreateFile => self.retention.wants_active_file = false,
+            StepDone::LoadAborts(done) => {
+                self.aborts.apply_or_mark_lost(done, &mut self.segments, &mut self.maintenance)?
+            }
+            StepDone::Date(step, timestamps) => step.apply(timestamps, &mut self.segments),
+            StepDone::NoteFirstSeen(step) => step.apply(&mut self.first_seen),
+            StepDone::StoreProgress(step) => step.apply(&mut self.compacted),
         }
         self.settle_budgets();
         Ok(())

@@ -7,9 +7,9 @@
 
 use std::rc::Rc;
 
-use super::Log;
 use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
+use super::segments::Segments;
 
 /// Renames the file and flushes its directory.
 pub(super) struct Name {
@@ -17,6 +17,13 @@ pub(super) struct Name {
 }
 
 impl Name {
+    /// Returns a step for the segment in `prepared.log`, once the log's files are durable up to that segment's start.
+    pub(super) fn due(segments: &Segments, files_end_offset: i64) -> Option<Name> {
+        let segment = segments.iter().rfind(|segment| segment.file.place.get() == FileState::Prepared)?;
+        let is_due = segment.base_offset <= files_end_offset;
+        is_due.then(|| Name { file: Rc::clone(&segment.file) })
+    }
+
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         {
             // The lock keeps other tasks from opening the file between the rename and the update of `place`.
@@ -26,14 +33,5 @@ impl Name {
             self.file.dir_dirty.set(true);
         }
         self.file.flush_name().await.map_err(StepError::Flush)
-    }
-}
-
-impl Log {
-    pub(super) fn name_due(&self) -> Option<Name> {
-        let mut segments = self.segments.iter().rev();
-        let segment = segments.find(|segment| segment.file.place.get() == FileState::Prepared)?;
-        let is_due = segment.base_offset <= self.flushed_end_offset;
-        is_due.then(|| Name { file: Rc::clone(&segment.file) })
     }
 }

@@ -17,13 +17,14 @@ use std::rc::Rc;
 use model::LeaderEpoch;
 use model::epochs::EpochCache;
 
-use super::aborts::ABORTS_EXTENSION;
+use super::aborts::{ABORTS_EXTENSION, LogAborts};
 use super::budgets::{Charge, LogBudgets};
 use super::compact::{COMPACTED_NAME, Compacted};
 use super::deleted::DeletedByReason;
 use super::file::{PREPARED_NAME, parse_segment_name, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
-use super::journalled::Journalled;
+use super::flush_state::FlushState;
+use super::maintenance::MaintenanceState;
 use super::oldest::MARKER_EXTENSION;
 use super::recover::{KEPT_BYTES_MAX, Recovery};
 use super::retain::Retention;
@@ -233,6 +234,7 @@ impl Log {
         epochs.truncate_from_start(log_start_offset);
         let compacted =
             if has_compacted { Compacted::open(disk, &dir, end_offset).await? } else { Compacted::default() };
+        let aborts = if config.injected.lose_abort_entries { AbortIndex::default() } else { aborts };
         let mut log = Log {
             disk: disk.clone(),
             cache: cache.clone(),
@@ -248,24 +250,16 @@ impl Log {
             cursors: VecDeque::new(),
             tail: Tail::new(last_block),
             log_start_offset,
-            flushed_end_offset: end_offset,
-            journalled: Journalled::default(),
             log_end_offset: end_offset,
-            producers,
-            aborts: if config.injected.lose_abort_entries { AbortIndex::default() } else { aborts },
-            abort_charge: Charge::new(&budgets.aborts),
-            spanning_abort_charge: Charge::new(&budgets.spanning_aborts),
-            index_charge: Charge::new(&budgets.indexes),
-            stale_aborts_end: 0,
-            epochs,
-            offline: None,
-            shortage: None,
-            paused: None,
-            last_used: None,
             recovery_point: known.recovery_point.max(first_offset),
-            has_chores: true,
-            writing_to: None,
-            maintenance_in_flight: false,
+            flush: FlushState::new(end_offset),
+            maintenance: MaintenanceState::new(),
+            producers,
+            aborts: LogAborts::new(aborts, budgets),
+            epochs,
+            index_charge: Charge::new(&budgets.indexes),
+            offline: None,
+            last_used: None,
             config,
         };
         log.producers.end_deleted_imports(log_start_offset);

@@ -184,7 +184,7 @@ impl Log {
         {
             // Maintenance seals the segment again, which writes new index files.
             segment.has_files = false;
-            self.has_chores = true;
+            self.maintenance.note_chores();
         }
         let Some(cursor) = done.cursor else { return };
         self.cursors.retain(|known| (known.key, known.offset) != (cursor.key, cursor.offset));
@@ -204,7 +204,8 @@ impl Log {
         if from_offset >= self.tail.start_offset(self.log_end_offset) {
             return self.tail.bytes_between(from_offset, limit_end);
         }
-        let (first, last) = (self.segment_of(from_offset), self.segment_of(limit_end - 1));
+        let first = self.segments.index_holding(from_offset);
+        let last = self.segments.index_holding(limit_end - 1);
         let whole: u64 = self.segments.range(first..last).map(|segment| segment.bytes).sum();
         let within = |index: usize, offset: i64| {
             let segment = &self.segments[index];
@@ -221,7 +222,7 @@ impl Log {
 
     /// The size of the segment that holds `offset`, and of all later ones.
     pub fn stored_bytes_from(&self, offset: i64) -> usize {
-        self.segments.range(self.segment_of(offset)..).map(|segment| segment.bytes as usize).sum()
+        self.segments.range(self.segments.index_holding(offset)..).map(|segment| segment.bytes as usize).sum()
     }
 
     fn disk_read(&self, from_offset: i64, limit_end: i64, bytes_max: usize, at_least_one: bool) -> DiskRead {
@@ -231,7 +232,7 @@ impl Log {
     /// A read from disk within the segment that holds `from_offset`, up to `limit_end` or the segment's end. Everything
     /// below `limit_end` must be flushed.
     pub(super) fn flushed_read(&self, from_offset: i64, limit_end: i64) -> DiskRead {
-        let index = self.segment_of(from_offset);
+        let index = self.segments.index_holding(from_offset);
         let segment = &self.segments[index];
         let cursor =
             self.cursors.iter().find(|cursor| cursor.key == segment.file.key.get() && cursor.offset == from_offset);

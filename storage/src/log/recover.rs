@@ -7,31 +7,32 @@
 //! that can be read may not be durable.
 //! *Not here*: searching the bytes after the log's end (remains).
 //!
+//! Recovery loads the log's saved state (`saved_state`), scans the batches after it (`find_end`), and then erases a
+//! torn write and flushes the files.
+//!
 //! Recovery at startup notices missing segments at either end of a log. It also notices truncation or damage in the
 //! parts of the newest segments that it reads. After a crash, damage in the last seconds of records looks like a torn
 //! write. The broker truncates the log there, and copies the rest from the leader. In a partition with one replica,
 //! the broker treats missing oldest segments as deleted, and logs a warning.
 
+mod find_end;
+mod saved_state;
+
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use model::epochs::EpochCache;
-use model::transaction::Marker;
 use records::batch::{BatchHeader, HEADER_BYTES};
 
-use super::aborts::{self, AbortFiles, Loaded, Paging};
-use super::file::{FileState, PREPARED_NAME, SegmentFile, segment_name};
+use super::file::{FileState, PREPARED_NAME, SegmentFile};
 use super::first_seen::{self, FirstSeen};
-use super::index_files::skip_to;
-use super::maintenance::StepError;
 use super::open::{Found, KnownPoints, OpenError, RecoveryReport};
 use super::remains::Remains;
-use super::save::{EPOCHS_NAME, Saved};
-use super::scan::{Scanned, Scanner, Stop};
+use super::save::Saved;
+use super::scan::Scanner;
 use super::segment::{Begun, Segment};
-use super::sparse::SparseIndex;
 use super::tail::{Chunk, FLUSH_BYTES_MAX};
-use super::{LogBudgets, LogConfig, next_key, small};
+use super::{LogBudgets, LogConfig, next_key};
 use crate::data_dir::home::Home;
 use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, IoBuffer};
@@ -40,8 +41,6 @@ use crate::producers::ProducerTable;
 
 /// Recovery keeps about this much of the indexes of scanned segments.
 pub(super) const KEPT_BYTES_MAX: usize = 128 << 10;
-/// It keeps abort entries up to this part of their budget, which is charged only when the log is open.
-const ABORTS_PART: usize = 256;
 
 /// The state of a running recovery, and its result once it has finished.
 pub(super) struct Recovery<'a> {
@@ -64,7 +63,7 @@ pub(super) struct Recovery<'a> {
     clean_end: Option<CleanEnd>,
     /// The memory of the indexes of the segments that were scanned before the last one.
     index_bytes: usize,
-    /// See [`Loaded::on_disk`].
+    /// The base offsets of the segments whose abort entries were not kept in memory, ascending.
     aborts_on_disk: Vec<i64>,
     pub(super) segments: VecDeque<Segment>,
     pub(super) first_seen: FirstSeen,
@@ -77,7 +76,7 @@ pub(super) struct Recovery<'a> {
     pub(super) report: RecoveryReport,
 }
 
-/// Only zeros follow the scanner's position.
+/// The scan has already checked that only zeros follow the last batch.
 struct CleanEnd {
     /// The partial last block.
     block: Option<IoBuffer>,
@@ -134,7 +133,7 @@ impl<'a> Recovery<'a> {
             }
         }
         self.epochs.truncate_from_end(self.end_offset + 1);
-        self.rebuilds_aborts |= self.is_bare() && self.producers.transactions_start().is_some();
+        self.rebuilds_aborts |= self.has_only_segments() && self.producers.transactions_start().is_some();
         // An interrupted truncation may have left a file with entries beyond the end. It must be kept up to date.
         let files = &self.found.abort_indexes;
         if let Some(base_offset) = if self.rebuilds_aborts { files.first() } else { files.last() } {
@@ -145,262 +144,6 @@ impl<'a> Recovery<'a> {
         self.finish().await?;
         self.replace_epochs().await?;
         self.replace_snapshots().await
-    }
-
-    /// Loads the leader epochs and the newest valid producer snapshot, and sets `end_offset` to where the scan must
-    /// begin.
-    async fn begin(&mut self) -> Result<(), OpenError> {
-        self.report = RecoveryReport::default();
-        self.epochs = self.known_epochs().await?;
-        self.segments.clear();
-        (self.scanner, self.index_bytes, self.aborts_on_disk) = (None, 0, Vec::new());
-        let first_offset = self.found.segments.first().map_or(self.known.log_start_offset, |(base, _)| *base);
-        let recovery_point = self.known.recovery_point.max(first_offset);
-        // If there is no snapshot at all, no producer was known at the recovery point.
-        self.producers = ProducerTable::default();
-        self.producers_from = if self.must_save() || self.is_bare() { first_offset } else { recovery_point };
-        while let Some(offset) = self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers)
-        {
-            let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
-            match ProducerTable::decode(self.disk, bytes).await {
-                Ok(table) => {
-                    (self.producers, self.producers_from) = (table, offset);
-                    break;
-                }
-                Err(_) => {
-                    // The snapshot is damaged: all batches since the previous one, or since the log's beginning, are
-                    // read instead.
-                    self.found.snapshots.pop();
-                    self.useless_snapshots.push(offset);
-                    self.producers_from = first_offset;
-                }
-            }
-        }
-        self.begin_transactions(first_offset).await?;
-        // Without a segment the log is empty. `refuse_to_lose` fails if the log should have records.
-        let is_empty = self.found.segments.is_empty();
-        self.end_offset =
-            if is_empty { first_offset } else { recovery_point.min(self.producers_from).max(first_offset) };
-        Ok(())
-    }
-
-    /// Loads the aborted transactions below `producers_from`, or gives up the snapshots so that the scan finds them.
-    async fn begin_transactions(&mut self, first_offset: i64) -> Result<(), OpenError> {
-        self.aborts = AbortIndex::default();
-        if self.producers_from < first_offset {
-            self.producers.forget_open();
-            self.producers.note_gap(first_offset);
-        }
-        if self.producers_from > first_offset && !self.config.injected.forget_producers {
-            match self.load_aborts().await? {
-                Ok(loaded) => (self.aborts, self.aborts_on_disk) = (loaded.aborts, loaded.on_disk),
-                Err(reason) => {
-                    tracing::warn!("{}: {reason}; reading the whole log to find its transactions", self.dir.display());
-                    self.useless_snapshots.append(&mut self.found.snapshots);
-                    (self.producers, self.producers_from) = (ProducerTable::default(), first_offset);
-                    self.rebuilds_aborts = true;
-                }
-            }
-        }
-        self.producers.on_high_watermark(self.known.high_watermark);
-        Ok(())
-    }
-    async fn load_aborts(&self) -> Result<Result<Loaded, String>, DiskError> {
-        let has_files = self.found.abort_indexes.first().is_some_and(|base_offset| *base_offset < self.producers_from);
-        if self.found.snapshots.is_empty() && (has_files || self.known.has_transactions) {
-            return Ok(Err("there is no producer snapshot".to_owned()));
-        }
-        // Compaction may have removed markers since an older snapshot was taken.
-        let is_old = self.producers_from < self.known.recovery_point || !self.useless_snapshots.is_empty();
-        if is_old && self.found.has_compacted && self.producers.open_transactions() > 0 {
-            return Ok(Err("the newest producer snapshot cannot be used".to_owned()));
-        }
-        let bytes_max = self.budgets.aborts.bytes_max() / ABORTS_PART;
-        aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from, bytes_max).await
-    }
-    /// Are there only segments, as when an operator has deleted all that can be rebuilt? The lack of a snapshot then
-    /// proves nothing.
-    fn is_bare(&self) -> bool {
-        let Found { snapshots, indexes, abort_indexes, .. } = &self.found;
-        self.known.recovery_point > 0 && snapshots.is_empty() && indexes.is_empty() && abort_indexes.is_empty()
-    }
-    /// Must recovery write a new snapshot, because it has not used the newest one?
-    fn must_save(&self) -> bool {
-        self.rebuilds_aborts || !self.useless_snapshots.is_empty()
-    }
-
-    /// Scans the log to its end, beginning with the segment that holds `end_offset`. Older segments are added without a
-    /// scan.
-    async fn scan_all(&mut self) -> Result<(), OpenError> {
-        let from_offset = self.end_offset;
-        let (listed, mut has_prepared) = (self.found.segments.clone(), self.found.has_prepared);
-        let first = listed.partition_point(|(base, _)| *base <= from_offset).saturating_sub(1);
-        for (base_offset, bytes) in &listed[..first.min(listed.len())] {
-            let has_files = self.found.indexes.binary_search(base_offset).is_ok();
-            let file = self.file(*base_offset, FileState::Named);
-            file.is_sealed.set(true);
-            let empty = self.segment(file);
-            let has_no_timestamp = has_files && self.found.without_timestamps.binary_search(base_offset).is_ok();
-            let (bytes, flushed_bytes) = (*bytes, *bytes);
-            self.segments.push_back(Segment {
-                bytes,
-                flushed_bytes,
-                index: None,
-                has_files,
-                max_timestamp: has_no_timestamp.then_some(-1),
-                ..empty
-            });
-        }
-        let mut rest = listed[first.min(listed.len())..].iter().copied().peekable();
-        if let Some((base_offset, _)) = rest.peek() {
-            self.end_offset = *base_offset;
-        }
-        let mut stop = None;
-        loop {
-            if let Some((base_offset, _)) = rest.next_if(|(base_offset, _)| *base_offset == self.end_offset) {
-                stop = Some(self.scan_segment(self.file(base_offset, FileState::Named), from_offset).await?);
-            } else if std::mem::take(&mut has_prepared) && self.prepared_continues(rest.len() == 0).await? {
-                self.report.took_prepared = true;
-                stop = Some(self.scan_segment(self.file(self.end_offset, FileState::Prepared), from_offset).await?);
-            } else {
-                break;
-            }
-        }
-        if let Some((base_offset, _)) = rest.next() {
-            let reason = format!("the log ends at offset {}, but a segment begins at {base_offset}", self.end_offset);
-            return Err(self.corrupt(reason));
-        }
-        self.refuse_to_lose(stop.as_ref())?;
-        if let Some(Stop::Bad(reason)) = stop {
-            self.report.torn = Some(reason);
-        }
-        Ok(())
-    }
-
-    async fn scan_segment(&mut self, file: Rc<SegmentFile>, from_offset: i64) -> Result<Stop, OpenError> {
-        self.leave_scanned();
-        let base_offset = file.base_offset.get();
-        let handle = file.take_over().await?;
-        let file_bytes = handle.size().await?;
-        let mut scanner = Scanner::new(handle, file_bytes, 0, base_offset);
-        let mut segment = self.segment(Rc::clone(&file));
-        let mut is_indexed = false;
-        if from_offset > base_offset && self.found.indexes.binary_search(&base_offset).is_ok() {
-            // The scan begins at the last indexed batch below `from_offset`, if that batch is where the index says.
-            if let Some(mut index) = SparseIndex::read(&file, file_bytes, self.config.index_interval_bytes).await?
-                && let Some(place) = index.lookup(from_offset - 1)
-            {
-                index.restart_at(place);
-                is_indexed = skip_to(&mut segment, &mut scanner, index, place).await?;
-            }
-        }
-        self.segments.push_back(segment);
-        self.end_offset = scanner.expected;
-        scanner.newest_epoch = self.known.newest_epoch;
-        scanner.epoch = self.epochs.epoch_at(scanner.expected - 1).filter(|_| scanner.expected > 0);
-        if is_indexed && let Some(header) = self.pass_last(&mut scanner, from_offset).await? {
-            // The index has the batch's timestamp, which the CRC has not confirmed here.
-            self.on_batch(&BatchHeader { max_timestamp: -1, ..header }, None);
-            let stop = if scanner.position == file_bytes { Stop::EndOfFile } else { Stop::Zeros };
-            self.scanner = Some(scanner);
-            return Ok(stop);
-        }
-        let scanned_from = scanner.position;
-        let stop = loop {
-            match scanner.next().await? {
-                Scanned::Batch(header) => self.on_batch(&header, scanner.marker(&header).await?),
-                Scanned::Stop(stop) => break stop,
-            }
-        };
-        self.report.scanned_bytes += scanner.position - scanned_from;
-        self.scanner = Some(scanner);
-        Ok(stop)
-    }
-    /// After a clean stop the index names the last batch, which may be large. It is durable, and readers will check it.
-    async fn pass_last(&mut self, scanner: &mut Scanner, end_offset: i64) -> Result<Option<BatchHeader>, DiskError> {
-        let before = (scanner.position, scanner.expected, scanner.epoch);
-        let Some(header) = scanner.pass_last(end_offset).await? else { return Ok(None) };
-        let block = partial_block(scanner).await?;
-        if Remains::examine(scanner, scanner.file_bytes(), None).await?.nonzero_end > 0 {
-            (scanner.position, scanner.expected, scanner.epoch) = before;
-            return Ok(None);
-        }
-        self.clean_end = Some(CleanEnd { block });
-        Ok(Some(header))
-    }
-    /// The scan moves on to the next segment. A log may have more segments than there are descriptors, or memory for
-    /// their indexes, which sealing can rebuild.
-    fn leave_scanned(&mut self) {
-        self.clean_end = None;
-        let (Some(_), Some(segment)) = (self.scanner.take(), self.segments.back_mut()) else { return };
-        segment.file.close();
-        segment.index.take_if(|_| self.index_bytes > KEPT_BYTES_MAX.min(self.budgets.indexes.bytes_max()));
-        self.index_bytes += segment.index_bytes();
-    }
-    fn on_batch(&mut self, header: &BatchHeader, marker: Option<Marker>) {
-        let segment = self.segments.back_mut().expect("it lies in a segment");
-        if segment.bytes == 0 {
-            segment.begun = Begun::found(header.max_timestamp, self.now_ms);
-        }
-        segment.grow(header);
-        self.epochs.assign(header.leader_epoch, header.base_offset);
-        if header.base_offset >= self.producers_from
-            && !self.config.injected.forget_producers
-            && let Some(entry) = self.producers.apply(header, marker, self.now_ms)
-        {
-            self.aborts.insert(entry);
-        }
-        self.end_offset = header.end_offset();
-        self.report.batches += u64::from(header.base_offset >= self.known.recovery_point);
-    }
-
-    /// Does `prepared.log` begin with the next batch of the log? If not, it may only hold zeros or the remains of a
-    /// torn write. `is_last`: the scan has reached all other segments. If not, the damage is where it has ended, and the
-    /// caller reports that place, from which a repair begins.
-    async fn prepared_continues(&mut self, is_last: bool) -> Result<bool, OpenError> {
-        let file = self.file(self.end_offset, FileState::Prepared);
-        let handle = file.take_over().await?;
-        let bytes = handle.size().await?;
-        let mut scanner = Scanner::new(handle, bytes, 0, self.end_offset);
-        scanner.newest_epoch = self.known.newest_epoch;
-        scanner.epoch = self.epochs.epoch_at(self.end_offset - 1).filter(|_| self.end_offset > 0);
-        let Scanned::Stop(_) = scanner.next().await? else { return Ok(true) };
-        // `prepared.log` gets its first batch only when all older segments are durable. So a valid batch with an
-        // unexpected offset means that earlier records were lost.
-        let rest = Remains::examine(&mut scanner, FLUSH_BYTES_MAX as u64, Some(0)).await?;
-        match rest.stray.filter(|_| is_last) {
-            Some(position) => {
-                let reason = format!("a batch that is not the one at offset {}, which comes next", self.end_offset);
-                Err(OpenError::Corrupt { path: file.path(), position, reason })
-            }
-            None => Ok(false),
-        }
-    }
-
-    /// Fails if the log ends below the recovery point or the high watermark: then durable or acknowledged records are
-    /// missing.
-    fn refuse_to_lose(&self, stop: Option<&Stop>) -> Result<(), OpenError> {
-        let points = [("recovery point", self.known.recovery_point), ("high watermark", self.known.high_watermark)];
-        for (name, point) in points {
-            if self.end_offset < point {
-                let why = match stop {
-                    Some(Stop::Bad(reason)) => reason.as_str(),
-                    Some(Stop::Zeros) => "zeros where a batch should be",
-                    Some(Stop::EndOfFile) => "the file ends",
-                    None => "there is no segment",
-                };
-                let reason = format!("{why}: the log ends at offset {}, below its {name} {point}", self.end_offset);
-                return Err(self.corrupt(reason));
-            }
-        }
-        Ok(())
-    }
-    /// The error for a log that is corrupt where the scan ended.
-    fn corrupt(&self, reason: String) -> OpenError {
-        match self.segments.back() {
-            Some(last) => OpenError::Corrupt { path: last.file.path(), position: last.bytes, reason },
-            None => OpenError::Corrupt { path: self.dir.to_path_buf(), position: 0, reason },
-        }
     }
 
     /// Overwrites the bytes after the log's end with zeros, flushes the scanned segments, and reads the partial last
@@ -417,7 +160,9 @@ impl<'a> Recovery<'a> {
             self.segments.push_back(Segment::empty(file, self.config.index_interval_bytes, self.now_ms));
             return Ok(());
         };
-        let (file, end_position, is_dated) = (Rc::clone(&last.file), last.bytes, last.begun.is_some());
+        let file = Rc::clone(&last.file);
+        let end_position = last.bytes;
+        let is_dated = last.begun.is_some();
         // A torn write begins before the first bad byte, so its remains end within the length of one write after that
         // byte.
         let write_bytes = FLUSH_BYTES_MAX.max(self.config.max_batch_bytes) + BLOCK_BYTES;
@@ -463,62 +208,6 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// The leader epochs from the log's own checkpoint, with the later changes from the epoch journal. A damaged
-    /// checkpoint is ignored: then the epochs come from the epoch journal and from the scanned batches.
-    async fn known_epochs(&mut self) -> Result<EpochCache, OpenError> {
-        let mut epochs = EpochCache::default();
-        if self.found.has_epochs {
-            let text = self.disk.read_small(&self.dir.join(EPOCHS_NAME)).await?;
-            match EpochCache::from_text(&text) {
-                Ok(known) => epochs = known,
-                Err(error) => tracing::warn!("{}/{EPOCHS_NAME}: {error}", self.dir.display()),
-            }
-            self.saved.epochs = Some(epochs.clone());
-        }
-        Ok(self.known.epochs(epochs))
-    }
-    /// Removes epochs that begin beyond the log's end from the log's checkpoint: they would become wrong entries once
-    /// the log has grown beyond their start.
-    async fn replace_epochs(&mut self) -> Result<(), OpenError> {
-        let known = self.saved.epochs.as_ref().map(EpochCache::entries).unwrap_or_default();
-        if known.last().is_some_and(|(_, start_offset)| *start_offset > self.end_offset) {
-            let text = (EPOCHS_NAME.to_owned(), self.epochs.to_text().into_bytes());
-            small::replace(self.disk, self.dir, vec![text]).await.map_err(StepError::into_disk_error)?;
-            self.saved.epochs = Some(self.epochs.clone());
-        }
-        Ok(())
-    }
-    /// Removes the useless snapshots, but writes a valid one first: without any snapshot, the next recovery would
-    /// assume that there were no producers.
-    async fn replace_snapshots(&mut self) -> Result<(), OpenError> {
-        if !self.must_save() {
-            return Ok(());
-        }
-        let unsealed = || self.segments.iter().skip_while(|it| it.has_files);
-        let ends = unsealed().skip(1).map(|next| next.base_offset).chain([self.end_offset]);
-        let offsets = unsealed().zip(ends).filter(|(it, _)| it.aborts.is_loaded()).map(|(it, end)| it.base_offset..end);
-        let files = AbortFiles::of(&self.aborts, &self.producers, offsets);
-        files.write(self.disk, self.dir).await.map_err(StepError::into_disk_error)?;
-        let snapshot = (segment_name(self.end_offset, "snapshot"), self.producers.freeze().encode(self.disk).await);
-        small::replace(self.disk, self.dir, vec![snapshot]).await.map_err(StepError::into_disk_error)?;
-        self.saved.snapshots.retain(|offset| *offset < self.end_offset);
-        self.saved.snapshots.push(self.end_offset);
-        for offset in self.useless_snapshots.iter().filter(|offset| **offset != self.end_offset) {
-            self.remove(&segment_name(*offset, "snapshot")).await?;
-        }
-        // Without this flush, a power cut could bring a removed snapshot back, and recovery would trust it once the log
-        // has grown beyond its offset.
-        Ok(self.disk.sync_dir(self.dir).await?)
-    }
-
-    /// The segment in `file`, before any batch of it is known.
-    fn segment(&self, file: Rc<SegmentFile>) -> Segment {
-        let base_offset = file.base_offset.get();
-        let seen_ms = self.first_seen.get(&base_offset).copied().unwrap_or(self.now_ms);
-        let aborts =
-            if self.aborts_on_disk.binary_search(&base_offset).is_ok() { Paging::OnDisk } else { Paging::InMemory };
-        Segment { aborts, ..Segment::empty(file, self.config.index_interval_bytes, seen_ms) }
-    }
     fn file(&self, base_offset: i64, place: FileState) -> Rc<SegmentFile> {
         SegmentFile::cached(&self.budgets.files, self.disk, self.dir, next_key(), base_offset, place)
     }

@@ -41,14 +41,16 @@ pub trait Donor {
     fn standing(&self) -> Standing;
 }
 
-/// What it proves that a donor has deleted offsets. A deletion may have reached only that donor, and then have failed.
+/// How far a repair trusts a donor that answers that it has deleted the wanted offsets. A deletion may have reached
+/// only that donor and then have failed, so the other replicas may still need those records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// The leader or the store, whose start every replica takes over.
+    /// The donor is the leader or the remote store. Its deletion counts at once, because every replica takes over its
+    /// start offset.
     Decisive,
-    /// Its deletion counts once all donors have answered, and none has supplied the offsets.
+    /// The donor is in sync. Its deletion counts once all donors have answered, and none has supplied the offsets.
     InSync,
-    /// Its deletion proves nothing.
+    /// The donor is out of sync. Its deletion never counts.
     Stale,
 }
 
@@ -85,10 +87,11 @@ pub enum RepairError {
 
 pub struct Repair {
     base_offset: i64,
-    /// Empty until the segment has been checked.
+    /// The damaged offsets of the segment. Empty until [`Repair::survey`] has checked it.
     holes: Vec<Range<i64>>,
     stage: Stage,
-    /// Has it taken more than holes? It does so only once, because the other replicas go on compacting.
+    /// Whether the repair has taken intact offsets from donors too, to resolve a conflict of compactions. It does so
+    /// only once, because the other replicas go on compacting.
     has_widened: bool,
     has_transactions: bool,
     /// Does the log know the outcomes of the segment's transactions without their markers?
@@ -115,7 +118,7 @@ enum Stage {
 }
 
 impl Repair {
-    /// For the segment with this base offset.
+    /// Begins the repair of the segment with this base offset.
     pub fn of(base_offset: i64) -> Repair {
         Repair {
             base_offset,
@@ -142,7 +145,8 @@ impl Repair {
         if let Some(segment) = self.segment_in(files) {
             self.has_transactions = segment.has_transactions || files.may_lack_abort_files;
             self.knows_outcomes = files.outcomes.is_some();
-            let (mut walk, mut bytes) = (Walk::begin(segment, &files.epochs, self.base_offset).await?, 0);
+            let mut walk = Walk::begin(segment, &files.epochs, self.base_offset).await?;
+            let mut bytes = 0;
             while let Some(part) = walk.next().await? {
                 match part {
                     Part::Batch(header) => {
@@ -194,7 +198,8 @@ impl Repair {
                 for donor in sources.donors.iter_mut() {
                     donor.read(self.holes[0].clone()).await.map_err(|why| self.missing(Obstacle::NoAnswer(why)))?;
                 }
-                (self.stage, self.has_widened) = (Stage::Forced, true);
+                self.stage = Stage::Forced;
+                self.has_widened = true;
                 self.write_stage(files, &mut sources, pace).await
             }
             written => written,
@@ -261,7 +266,8 @@ impl Repair {
 
     /// Moves on to the stage after `rewrite`, which has left `progress`. Returns the log's new progress.
     fn advance(&mut self, files: &LogFiles, rewrite: &Rewrite<'_>, progress: Progress) -> Progress {
-        let (mut after, offsets) = (progress, &rewrite.segment.offsets);
+        let mut after = progress;
+        let offsets = &rewrite.segment.offsets;
         if let Stage::Prefix { .. } = self.stage {
             let copied_end = offsets.end.min(rewrite.distrusted.end);
             after.compacted_end = progress.compacted_end.min(files.progress.compacted_end.max(copied_end));
@@ -310,15 +316,15 @@ impl Log {
         if self.offline.is_some() || self.segments.revoke_claim() || !self.segments.is_settled() {
             return None;
         }
-        let index = self.segment_of(offset);
-        if index == self.segments.len() - 1 && self.active().bytes > 0 {
+        let index = self.segments.index_holding(offset);
+        if index == self.segments.len() - 1 && self.segments.active().bytes > 0 {
             self.roll(now_ms);
         }
-        let limit = self.recovery_point.min(self.flushed_end_offset);
+        let limit = self.recovery_point.min(self.flush.files_end_offset());
         let saved = (0..self.segments.len() - 1).take_while(|index| self.segment_end_offset(*index) <= limit).count();
         let count = self.replaceable(saved);
         self.saved.is_awaited |= saved <= index;
-        (index < count && self.demand_aborts_for_repair(index)).then(|| {
+        (index < count && self.segments.demand_aborts_for_repair(index, &mut self.maintenance)).then(|| {
             let claim = self.segments.claim();
             LogFiles { outcomes: self.outcomes(index), ..self.files(0..count, claim) }
         })

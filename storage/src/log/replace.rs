@@ -71,7 +71,8 @@ impl Replacement {
 
     /// Puts the new segment into the directory of a log that is not open.
     pub async fn install_in_closed(self) -> Result<(), CompactError> {
-        let (disk, decided) = (&self.segment.file.disk, self.decided_path());
+        let disk = &self.segment.file.disk;
+        let decided = self.decided_path();
         self.prepare().await?;
         disk.rename(&self.temporary, &decided).await?;
         self.finish(&decided).await?;
@@ -98,7 +99,8 @@ impl Replacement {
     }
 
     async fn finish(&self, decided: &Path) -> Result<(), StepError> {
-        let (disk, dir) = (&self.segment.file.disk, &self.segment.file.dir);
+        let disk = &self.segment.file.disk;
+        let dir = &self.segment.file.dir;
         disk.sync_dir(dir).await.map_err(StepError::Flush)?;
         let old = self.old.iter().map(|file| file.base_offset.get());
         let offsets = self.segment.base_offset..self.end_offset;
@@ -247,14 +249,14 @@ impl Log {
     /// compaction, or `None` if it is complete. It does not resolve while the log is offline.
     pub fn replace(&mut self, replacement: Replacement) -> impl Future<Output = Outcome> + use<> {
         let (sender, receiver) = oneshot::channel();
-        let is_hasty = self.config.injected.install_unfinished_segment && self.maintenance_in_flight;
+        let is_hasty = self.config.injected.install_unfinished_segment && self.maintenance.is_step_in_flight();
         self.segments.queue(Replace {
             replacement,
             is_wanted: true,
             later: None,
             reply: (!is_hasty).then_some(sender),
         });
-        self.has_chores = true;
+        self.maintenance.note_chores();
         async move { receiver.await.unwrap_or(if is_hasty { Ok(None) } else { Err(CompactError::Stopped) }) }
     }
 
@@ -265,8 +267,8 @@ impl Log {
         if let Some(index) = index.filter(|_| replace.is_wanted) {
             let indexes = index..index + replace.replacement.old.len();
             let is_ready = match replace.replacement.author {
-                Author::Repair(..) => self.demand_aborts_for_repair(index),
-                Author::Compaction(_) => self.demand_aborts(indexes),
+                Author::Repair(..) => self.segments.demand_aborts_for_repair(index, &mut self.maintenance),
+                Author::Compaction(_) => self.segments.demand_aborts(indexes, &mut self.maintenance),
             };
             if !is_ready {
                 self.segments.queue(*replace);
@@ -276,7 +278,8 @@ impl Log {
         let Replacement { segment, end_offset, author, abort_files, .. } = &mut replace.replacement;
         match author {
             Author::Compaction(_) => {
-                *abort_files = AbortFiles::of(&self.aborts, &self.producers, Some(segment.base_offset..*end_offset));
+                *abort_files =
+                    AbortFiles::of(self.aborts.entries(), &self.producers, Some(segment.base_offset..*end_offset));
             }
             Author::Repair(..) => {
                 replace.later = index.map(|index| self.files(index + 1..self.segments.len(), Rc::default()));
@@ -286,7 +289,8 @@ impl Log {
     }
     pub(super) fn on_replaced(&mut self, mut replace: Replace) {
         let Replacement { segment, old, end_offset, deleted, author, .. } = replace.replacement;
-        let (injected, offsets) = (self.config.injected, segment.base_offset..end_offset);
+        let injected = self.config.injected;
+        let offsets = segment.base_offset..end_offset;
         if replace.is_wanted {
             segment.file.is_sealed.set(true);
             self.segments.install(author.claim(), &old, segment);
@@ -294,8 +298,7 @@ impl Log {
                 self.tail.forget_below(end_offset);
             }
             self.deleted.add(DeleteReason::Superseded, deleted.records as i64, deleted.bytes);
-            // The disk may have space again.
-            self.paused = None;
+            self.maintenance.on_space_available();
         } else if !injected.compact_past_discarded {
             return;
         }
@@ -305,12 +308,12 @@ impl Log {
                 rest.unless_complete()
             }
             Author::Repair(_, change, traces) => {
-                self.on_traced(offsets, traces);
+                self.aborts.on_repaired(offsets, traces, &mut self.producers);
                 self.compacted.on_repaired(change);
                 None
             }
         };
-        self.has_chores = true;
+        self.maintenance.note_chores();
         reply(&mut replace.reply, Ok(rest));
     }
 
@@ -323,7 +326,7 @@ impl Log {
             return count;
         }
         self.retention.wants_active_file = true;
-        self.has_chores = true;
+        self.maintenance.note_chores();
         count - 1
     }
 }

@@ -21,7 +21,7 @@ impl Log {
     pub(super) fn rest_if_idle(&mut self, now: Moment) {
         if !self.is_flushed()
             || !self.is_idle(now)
-            || self.maintenance_in_flight
+            || self.maintenance.is_step_in_flight()
             || self.segments.truncating_to().is_some()
         {
             return;
@@ -44,7 +44,7 @@ impl Log {
         size_of::<Log>()
             + self.tail.bytes()
             + indexes
-            + self.aborts.memory_bytes()
+            + self.aborts.entries().memory_bytes()
             + self.segments.len() * size_of::<super::segment::Segment>()
     }
 }

@@ -15,7 +15,8 @@ use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::reuse::{self, Spare};
 use super::segment::Segment;
-use super::{Log, oldest};
+use super::segments::Segments;
+use super::{Log, LogConfig, oldest};
 use crate::destroy::{self, DeleteReason};
 
 /// Removes a segment's files.
@@ -30,11 +31,13 @@ pub(super) struct Remove {
 impl Remove {
     /// Returns the spare file that the segment has become.
     pub(super) async fn execute(self) -> Result<Option<Spare>, StepError> {
-        let (disk, dir, base_offset) = (&self.file.disk, &self.file.dir, self.file.base_offset.get());
+        let SegmentFile { disk, dir, .. } = &*self.file;
+        let base_offset = self.file.base_offset.get();
         oldest::create_marker(disk, dir, base_offset, self.end_offset).await?;
         // Without a handle, the removal frees all blocks at once.
         let handle = self.file.open().await;
-        let (path, mut spare) = (self.file.path(), self.spare);
+        let path = self.file.path();
+        let mut spare = self.spare;
         if let Some(kept) = &spare
             && destroy::for_reuse(disk, &path, &kept.path, self.reason).await.is_err()
         {
@@ -60,6 +63,14 @@ pub(super) struct CreateFile {
 }
 
 impl CreateFile {
+    /// Returns a step if the active segment needs a file, and all earlier segments are durable in their own files.
+    pub(super) fn due(segments: &Segments, retention: &Retention, files_end_offset: i64) -> Option<CreateFile> {
+        let active = segments.active();
+        let is_due = retention.wants_active_file && active.file.place.get() == FileState::Missing;
+        // A segment with a successor is taken to be complete: the journal is not replayed into it.
+        (is_due && files_end_offset >= active.base_offset).then(|| CreateFile { file: Rc::clone(&active.file) })
+    }
+
     pub(super) async fn execute(&self) -> Result<(), StepError> {
         let handle = self.file.open().await?;
         handle.flush().await.map_err(StepError::Flush)?;
@@ -80,6 +91,27 @@ pub(super) struct Retention {
     wants_ages_below: i64,
 }
 
+impl Retention {
+    /// Were records with the timestamp `newest_ms` older than the retention time at the last [`Log::look_over`]?
+    fn is_expired(&self, newest_ms: i64, config: &LogConfig) -> bool {
+        let age_ms = self.now_ms.saturating_sub(newest_ms);
+        config.retention_ms.is_some_and(|max| age_ms > max)
+    }
+
+    /// A segment whose age is not known, although retention or the limit of the disk needs it.
+    pub(super) fn undated_segment<'a>(&self, segments: &'a Segments, config: &LogConfig) -> Option<&'a Segment> {
+        let is_undated = |segment: &Segment| segment.has_files && segment.max_timestamp.is_none();
+        let mut wanted = segments.iter().take_while(|it| it.base_offset < self.wants_ages_below);
+        if let Some(segment) = wanted.find(|segment| is_undated(segment)) {
+            return Some(segment);
+        }
+        let oldest = &segments[0];
+        let end_offset = segments.get(1)?.base_offset;
+        let matters = config.retention_ms.is_some() && end_offset <= self.limit_offset;
+        (matters && is_undated(oldest)).then_some(oldest)
+    }
+}
+
 /// A segment that could be deleted to free space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OldSegment {
@@ -97,9 +129,9 @@ impl Log {
         let Now { monotonic_ms, wall_ms } = now;
         self.producers.expire(wall_ms, self.config.producer_expiration_ms);
         self.on_high_watermark(high_watermark);
-        self.retention.limit_offset = high_watermark.min(self.offsets().flushed_end_offset);
+        self.retention.limit_offset = high_watermark.min(self.flush.durable_end_offset());
         self.retention.now_ms = wall_ms;
-        self.has_chores = true;
+        self.maintenance.note_chores();
         self.roll_if_due(wall_ms);
         self.rest_if_idle(Moment::at(monotonic_ms));
         self.settle_budgets();
@@ -109,12 +141,12 @@ impl Log {
     /// process started, the next append checks the segment's age instead: otherwise each start would roll and seal
     /// thousands of idle logs. A tiered log cannot wait for that, because only closed segments are uploaded.
     fn roll_if_due(&mut self, now_ms: i64) {
-        let active = self.active();
+        let active = self.segments.active();
         let age_ms = if active.in_use || self.config.is_tiered { active.age_ms(now_ms) } else { 0 };
-        let is_due = age_ms > self.config.segment_ms || self.is_full_of_aborts();
-        let is_over = active.newest_ms().is_some_and(|newest| self.is_expired(newest));
+        let is_due = age_ms > self.config.segment_ms || self.aborts.wants_roll(active, &self.producers);
+        let is_over = active.newest_ms().is_some_and(|newest| self.retention.is_expired(newest, &self.config));
         let may_go = is_over && self.retention.limit_offset >= self.log_end_offset;
-        if self.may_roll_by_time() && ((is_due && !self.is_sealing_late()) || may_go) {
+        if self.may_roll_by_time() && ((is_due && !self.segments.is_sealing_late()) || may_go) {
             self.roll(now_ms);
         }
     }
@@ -133,12 +165,14 @@ impl Log {
     /// The oldest segments that end at or below `high_watermark`, as many as it takes to have `bytes`, and never the
     /// last. Returns `None` if maintenance must first find out their ages.
     pub fn oldest_segments(&mut self, high_watermark: i64, bytes: u64) -> Option<Vec<OldSegment>> {
-        let (mut found, mut sum, mut newest_ms, mut is_dated) =
-            (Vec::new(), self.segments.outdated_bytes() + self.spares.bytes(), None, true);
-        // Their space is about to be free, so no other records must go for it.
+        let mut found = Vec::new();
+        let mut sum = self.segments.outdated_bytes() + self.spares.bytes();
+        let mut newest_ms = None;
+        let mut is_dated = true;
+        // Deleted segments and spare files come first: their space can be freed without losing any further records.
         found.extend((sum > 0).then(|| OldSegment { newest_ms, end_offset: self.segments[0].base_offset, bytes: sum }));
         for (segment, next) in self.segments.iter().zip(self.segments.iter().skip(1)) {
-            if sum >= bytes || next.base_offset > high_watermark.min(self.flushed_end_offset) {
+            if sum >= bytes || next.base_offset > high_watermark.min(self.flush.files_end_offset()) {
                 break;
             }
             if next.base_offset > self.log_start_offset {
@@ -150,24 +184,25 @@ impl Log {
         }
         if !is_dated {
             self.retention.wants_ages_below = found.last()?.end_offset;
-            self.has_chores = true;
+            self.maintenance.note_chores();
         }
         is_dated.then_some(found)
     }
-    /// Has maintenance find out the ages of all closed segments.
+    /// Asks maintenance to read the timestamps of all closed segments whose age is not known.
     pub fn date_segments(&mut self) {
-        (self.retention.wants_ages_below, self.has_chores) = (self.active().base_offset, true);
+        self.retention.wants_ages_below = self.segments.active().base_offset;
+        self.maintenance.note_chores();
     }
     fn why_trimmed(&self) -> DeleteReason {
         if self.config.is_tiered { DeleteReason::LocalStart } else { DeleteReason::LogStart }
     }
     fn move_log_start(&mut self, to_offset: i64) {
-        assert!(to_offset <= self.offsets().flushed_end_offset, "only what is durable can be deleted");
+        assert!(to_offset <= self.flush.durable_end_offset(), "only what is durable can be deleted");
         self.log_start_offset = self.log_start_offset.max(to_offset);
         self.epochs.truncate_from_start(self.log_start_offset);
         self.producers.end_deleted_imports(self.log_start_offset);
         self.retention.limit_offset = self.retention.limit_offset.max(self.log_start_offset);
-        self.has_chores = true;
+        self.maintenance.note_chores();
         self.assert_offsets();
     }
 
@@ -190,18 +225,20 @@ impl Log {
             }
             let next_base_offset = next.base_offset;
             let oldest = self.segments.pop_oldest(reason);
-            self.aborts.remove(i64::MIN..next_base_offset);
+            self.aborts.remove_below(next_base_offset);
             self.deleted.add(reason, next_base_offset - self.log_start_offset, oldest.bytes);
             self.move_log_start(next_base_offset);
         }
     }
-    /// Is a segment due for deletion? It stays until the log has saved a state beyond its end.
+    /// Whether the oldest segment is due for deletion. Such a segment stays until the recovery point has reached its
+    /// end.
     pub fn awaits_deletion(&self) -> bool {
         self.why_delete_oldest().is_some()
     }
     /// Why the oldest segment must be deleted; `None`: it stays.
     pub(super) fn why_delete_oldest(&self) -> Option<DeleteReason> {
-        let (oldest, end_offset) = (&self.segments[0], self.segments.get(1)?.base_offset);
+        let oldest = &self.segments[0];
+        let end_offset = self.segments.get(1)?.base_offset;
         if end_offset <= self.log_start_offset {
             return Some(self.why_trimmed());
         }
@@ -210,13 +247,8 @@ impl Log {
         }
         let bytes = || self.segments.iter().map(|segment| segment.bytes).sum::<u64>();
         let is_too_much = self.config.retention_bytes.is_some_and(|max| bytes() - oldest.bytes >= max);
-        let is_too_old = || oldest.newest_ms().is_some_and(|newest| self.is_expired(newest));
+        let is_too_old = || oldest.newest_ms().is_some_and(|newest| self.retention.is_expired(newest, &self.config));
         if is_too_much { Some(DeleteReason::Size) } else { is_too_old().then_some(DeleteReason::Time) }
-    }
-    /// Are records with the timestamp `newest_ms` older than the retention time?
-    fn is_expired(&self, newest_ms: i64) -> bool {
-        let age_ms = self.retention.now_ms.saturating_sub(newest_ms);
-        self.config.retention_ms.is_some_and(|max| age_ms > max)
     }
 
     pub(super) fn remove_due(&mut self, now: Moment) -> Option<Remove> {
@@ -230,26 +262,6 @@ impl Log {
     pub(super) fn on_removed(&mut self, spare: Option<Spare>) {
         self.spares.on_kept(spare);
         self.segments.on_outdated_removed();
-        // The disk has space again.
-        self.paused = None;
-    }
-    pub(super) fn create_file_due(&self) -> Option<CreateFile> {
-        let active = self.active();
-        let is_due = self.retention.wants_active_file && active.file.place.get() == FileState::Missing;
-        // A segment with a successor is taken to be complete: the journal is not replayed into it.
-        (is_due && self.flushed_end_offset >= active.base_offset).then(|| CreateFile { file: Rc::clone(&active.file) })
-    }
-    pub(super) fn on_file_created(&mut self) {
-        self.retention.wants_active_file = false;
-    }
-    /// A segment whose age is not known, although retention or the limit of the disk needs it.
-    pub(super) fn undated_for_retention(&self) -> Option<&Segment> {
-        let mut wanted = self.segments.iter().take_while(|it| it.base_offset < self.retention.wants_ages_below);
-        if let Some(segment) = wanted.find(|segment| segment.has_files && segment.max_timestamp.is_none()) {
-            return Some(segment);
-        }
-        let (oldest, end_offset) = (&self.segments[0], self.segments.get(1)?.base_offset);
-        let matters = self.config.retention_ms.is_some() && end_offset <= self.retention.limit_offset;
-        (matters && oldest.has_files && oldest.max_timestamp.is_none()).then_some(oldest)
+        self.maintenance.on_space_available();
     }
 }

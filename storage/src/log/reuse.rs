@@ -32,7 +32,6 @@ use super::clock::Moment;
 use super::file::{SegmentFile, segment_name};
 use super::maintenance::StepError;
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
-use cut::Cut;
 use ends::{EndMark, EndTables};
 
 pub use cut::split_name;
@@ -60,7 +59,9 @@ pub struct Reuse {
 impl Reuse {
     /// `secret` must be random, so that producers cannot predict the ids of files.
     pub fn new(disk: &Disk, data_dir: &Path, keep_ms: i64, file_bytes_min: u64, secret: u64) -> Rc<Reuse> {
-        let (tables, is_allowed, is_wanted) = (EndTables::new(disk, data_dir, secret), false.into(), false.into());
+        let tables = EndTables::new(disk, data_dir, secret);
+        let is_allowed = false.into();
+        let is_wanted = false.into();
         Rc::new(Reuse { keep_ms, file_bytes_min, tables, is_allowed, is_wanted })
     }
 }
@@ -121,7 +122,8 @@ pub(super) struct Discard {
 
 impl Discard {
     pub(super) async fn execute(&self) -> Result<(), StepError> {
-        let (disk, path) = (&self.disk, &self.spare.path);
+        let disk = &self.disk;
+        let path = &self.spare.path;
         // Without a handle, the removal frees all blocks at once.
         let handle = disk.open(path, OpenMode::Write).await;
         disk.remove_if_there(path).await?;
@@ -191,7 +193,7 @@ impl Log {
 
     fn may_keep_deleted(&mut self, now: Moment) -> bool {
         let is_allowed = self.spares.shared.as_ref().is_some_and(|shared| shared.is_allowed.get());
-        is_allowed && self.shortage.is_none() && !self.saved.is_closing() && !self.is_idle(now)
+        is_allowed && self.flush.shortage().is_none() && !self.saved.is_closing() && !self.is_idle(now)
     }
 
     /// The spare file that a deleted segment becomes. A log keeps as many as it fills before they expire.
@@ -215,21 +217,16 @@ impl Log {
         let may_keep = self.may_keep_deleted(now);
         let is_over = |expires| !may_keep || expires <= now;
         let has_expired = |file: &SegmentFile| file.reused().is_some_and(|reused| is_over(reused.expires));
-        if has_expired(&self.active().file) && self.may_roll_by_time() {
-            self.roll(self.active().seen_ms);
+        if has_expired(&self.segments.active().file) && self.may_roll_by_time() {
+            self.roll(self.segments.active().seen_ms);
         }
         if let Some(file) = self.prepared.take_if(|file| has_expired(file)) {
-            let (path, bytes, shared) = (file.path(), file.allocated_end.get(), self.spares.shared.clone()?);
+            let path = file.path();
+            let bytes = file.allocated_end.get();
+            let shared = self.spares.shared.clone()?;
             self.spares.files.push_front(Spare { path, bytes, expires: now, shared, reused: file.reused() });
         }
         let spare = self.spares.files.front().filter(|spare| is_over(spare.expires))?;
         Some(Discard { disk: self.disk.clone(), spare: spare.clone() })
-    }
-
-    /// Returns a step for the oldest reused segment, once that is rolled and flushed.
-    pub(super) fn cut_due(&self) -> Option<Cut> {
-        let unsealed = self.segments.iter().enumerate().rev().skip(1).take_while(|(_, it)| !it.has_files);
-        let (index, segment) = unsealed.filter(|(_, it)| it.file.is_reused()).last()?;
-        (self.segment_end_offset(index) <= self.flushed_end_offset).then(|| Cut(Rc::clone(&segment.file)))
     }
 }

@@ -7,11 +7,12 @@
 
 use std::rc::Rc;
 
-use super::Log;
 use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
-use super::reuse::Spare;
+use super::reuse::{Spare, Spares};
 use super::segment::Segment;
+use super::segments::Segments;
+use super::{Log, LogConfig};
 use crate::disk::OpenMode;
 
 /// The base offset of a file that belongs to no segment yet.
@@ -27,8 +28,32 @@ pub(super) struct Prepare {
 }
 
 impl Prepare {
+    /// Returns a step that prepares the next segment's file once the active segment is half full. A log without new
+    /// batches needs no such file.
+    pub(super) fn due(segments: &Segments, is_prepared: bool, spares: &Spares, config: &LogConfig) -> Option<Prepare> {
+        let active = segments.active();
+        let is_near = active.in_use && active.bytes >= config.segment_bytes / 2;
+        // The log's first flush creates the directory.
+        if !is_near || is_prepared || !active.file.dir.is_made() {
+            return None;
+        }
+        if segments.iter().any(|segment| segment.file.place.get() == FileState::Prepared) {
+            return None;
+        }
+        Some(Prepare { file: active.file.sibling(NO_OFFSET, FileState::Prepared), spare: spares.newest() })
+    }
+
+    /// Returns the file that the executed step has prepared, and tells `spares` whether it is one of theirs.
+    pub(super) fn apply(self, spares: &mut Spares) -> Rc<SegmentFile> {
+        if self.spare.is_some() {
+            spares.on_tried(self.file.is_reused());
+        }
+        self.file
+    }
+
     pub(super) async fn execute(&self) -> Result<(), StepError> {
-        let (disk, path) = (&self.file.disk, self.file.path());
+        let disk = &self.file.disk;
+        let path = self.file.path();
         disk.remove_if_there(&path).await?;
         match &self.spare {
             Some(spare) if spare.prepare(&self.file).await? => {}
@@ -56,25 +81,32 @@ impl Log {
                 file.base_offset.set(self.log_end_offset);
                 file
             }
-            None => self.active().file.sibling(self.log_end_offset, FileState::Missing),
+            None => self.segments.active().file.sibling(self.log_end_offset, FileState::Missing),
         };
         self.segments.push(Segment::empty(file, self.config.index_interval_bytes, now_ms));
         if self.config.injected.evict_open_transactions {
             self.producers.forget_open();
         }
-        self.has_chores = true;
-        self.close_rolled();
+        self.maintenance.note_chores();
+        self.segments.close_rolled_files(self.flush.files_end_offset());
     }
 
+    pub(super) fn may_roll_by_time(&self) -> bool {
+        let is_durable = self.flush.durable_end_offset() == self.log_end_offset;
+        self.segments.active().bytes > 0 && is_durable && self.segments.truncating_to().is_none()
+    }
+}
+
+impl Segments {
     /// Closes the files of segments that are rolled and flushed; the next use opens them again. They would
     /// otherwise push the files of active segments out of the cache.
-    pub(super) fn close_rolled(&mut self) {
+    pub(super) fn close_rolled_files(&self, files_end_offset: i64) {
         let mut end_offset = self.active().base_offset;
-        for segment in self.segments.iter().rev().skip(1) {
+        for segment in self.iter().rev().skip(1) {
             if segment.file.is_sealed.get() {
                 return;
             }
-            if end_offset <= self.flushed_end_offset {
+            if end_offset <= files_end_offset {
                 segment.file.is_sealed.set(true);
                 segment.file.close();
             }
@@ -82,35 +114,9 @@ impl Log {
         }
     }
 
-    pub(super) fn may_roll_by_time(&self) -> bool {
-        let is_durable = self.offsets().flushed_end_offset == self.log_end_offset;
-        self.active().bytes > 0 && is_durable && self.segments.truncating_to().is_none()
-    }
     /// Are there so many unsealed segments that the log must not be rolled by time?
     pub(super) fn is_sealing_late(&self) -> bool {
-        let closed = self.segments.iter().rev().skip(1);
+        let closed = self.iter().rev().skip(1);
         closed.take_while(|segment| !segment.has_files).take(UNSEALED_MAX).count() == UNSEALED_MAX
-    }
-
-    /// Returns a step that prepares the next segment's file once the active segment is half full. A log without new
-    /// batches needs no such file.
-    pub(super) fn prepare_due(&self) -> Option<Prepare> {
-        let active = self.active();
-        let is_near = active.in_use && active.bytes >= self.config.segment_bytes / 2;
-        // The log's first flush creates the directory.
-        if !is_near || self.prepared.is_some() || !self.dir.is_made() {
-            return None;
-        }
-        if self.segments.iter().any(|segment| segment.file.place.get() == FileState::Prepared) {
-            return None;
-        }
-        let file = self.active().file.sibling(NO_OFFSET, FileState::Prepared);
-        Some(Prepare { file, spare: self.spares.newest() })
-    }
-    pub(super) fn on_prepared(&mut self, prepared: &Prepare) {
-        if prepared.spare.is_some() {
-            self.spares.on_tried(prepared.file.is_reused());
-        }
-        self.prepared = Some(Rc::clone(&prepared.file));
     }
 }

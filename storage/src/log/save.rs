@@ -26,11 +26,14 @@ const SAVE_INTERVAL_MS: i64 = 5_000;
 /// The active segment's index is saved only if the segment is at least this large: recovery can scan a smaller segment
 /// as fast as it could read the index.
 const INDEX_WORTH_BYTES: u64 = 96 << 10;
-/// An idle log with less than `INDEX_WORTH_BYTES` to scan is saved only after this time. A save takes about eight writes,
-/// and spares a start next to nothing; but a stop should not have to save all logs that were ever used.
+/// An idle log with less than `INDEX_WORTH_BYTES` of unsaved records is saved only after it has been idle this long.
+/// Such a save takes about eight writes and hardly speeds up the next start. It is done at all so that a shutdown need
+/// not save every log that was ever used.
 const DORMANT_MS: i64 = 3_600_000;
-/// A busy log spends one byte on snapshots for this many bytes of records, plus `SNAPSHOT_BYTES_PER_MS`.
+/// Limits how often a busy log saves a large producer table: the log may write one byte of snapshot for this many bytes
+/// of appended records.
 const RECORD_BYTES_PER_SNAPSHOT_BYTE: u64 = 32;
+/// A log may also write this many bytes of producer snapshot for each millisecond since its last save.
 const SNAPSHOT_BYTES_PER_MS: u64 = 50;
 const SNAPSHOTS_KEPT: usize = 2;
 pub(super) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
@@ -80,6 +83,10 @@ impl Saved {
     pub(super) fn is_closing(&self) -> bool {
         self.is_closing
     }
+    /// Whether a captured state cannot be written yet, because the log's files are not durable up to its offset.
+    pub(super) fn awaits_flush(&self, files_end_offset: i64) -> bool {
+        self.taken.as_ref().is_some_and(|taken| taken.offset > files_end_offset)
+    }
 }
 
 impl Save {
@@ -108,7 +115,7 @@ impl Log {
         if self.saved.taken.is_none() && self.is_worth_saving(now) {
             self.saved.taken = Some(self.take_state(now));
         }
-        if self.save_awaits_flush() {
+        if self.saved.awaits_flush(self.flush.files_end_offset()) {
             return None;
         }
         let taken = self.saved.taken.take()?;
@@ -118,14 +125,10 @@ impl Log {
         Some(Save {
             disk: self.disk.clone(),
             dir: Rc::clone(&self.dir),
-            abort_files: self.abort_files([self.segment_of(taken.offset - 1)]),
+            abort_files: self.abort_files([self.segments.index_holding(taken.offset - 1)]),
             outdated: outdated.map(|offset| segment_name(*offset, "snapshot")).collect(),
             taken,
         })
-    }
-
-    pub(super) fn save_awaits_flush(&self) -> bool {
-        self.saved.taken.as_ref().is_some_and(|taken| taken.offset > self.flushed_end_offset)
     }
 
     fn is_worth_saving(&mut self, now: Moment) -> bool {
@@ -134,20 +137,21 @@ impl Log {
                 return true;
             }
             // After a truncation, or a start that had to scan much, only the index is missing.
-            return self.saved.is_closing && self.saved.bytes_since.min(self.active().bytes) >= INDEX_WORTH_BYTES;
+            return self.saved.is_closing
+                && self.saved.bytes_since.min(self.segments.active().bytes) >= INDEX_WORTH_BYTES;
         }
-        let has_rolled = self.recovery_point < self.active().base_offset;
+        let has_rolled = self.recovery_point < self.segments.active().base_offset;
         let is_due = (has_rolled || self.saved.bytes_since >= SAVE_BYTES)
             && self.saved.at.is_none_or(|at| self.affords_save(now.ms_since(at)));
         let is_dormant = self.last_used.is_some_and(|at| now.ms_since(at) >= DORMANT_MS);
         let is_idle = self.is_idle(now) && (has_rolled || is_dormant || self.saved.bytes_since >= INDEX_WORTH_BYTES);
-        let mut closed = self.segments.iter().take(self.segments.len() - 1);
         (is_due || is_idle || self.saved.is_closing || self.saved.is_awaited)
-            && self.active().file.place.get() != FileState::Prepared
-            && closed.all(|segment| segment.has_files)
+            && self.segments.active().file.place.get() != FileState::Prepared
+            && self.segments.closed().all(|segment| segment.has_files)
     }
 
-    /// Whether the records and the time since the last save pay for another. A deletion waits only for the interval.
+    /// Whether enough records were appended, or enough time has passed, since the last save to justify writing the
+    /// producer snapshot again. If the deletion of a segment waits for the save, `SAVE_INTERVAL_MS` is enough.
     fn affords_save(&self, passed_ms: i64) -> bool {
         if passed_ms < SAVE_INTERVAL_MS {
             return false;
@@ -158,7 +162,8 @@ impl Log {
     }
 
     fn take_state(&self, now: Moment) -> Taken {
-        let (offset, active) = (self.log_end_offset, self.active());
+        let offset = self.log_end_offset;
+        let active = self.segments.active();
         let mut files = Vec::new();
         // If older snapshots exist, write a new snapshot even if it is empty: otherwise recovery would load stale
         // producers.
@@ -179,8 +184,9 @@ impl Log {
     pub(super) fn on_saved(&mut self, save: Save) {
         let taken = save.taken;
         self.recovery_point = self.recovery_point.max(taken.offset);
-        (self.saved.at, self.saved.is_awaited) = (Some(taken.at), false);
-        self.saved.bytes_since = self.active().bytes.saturating_sub(taken.position);
+        self.saved.at = Some(taken.at);
+        self.saved.is_awaited = false;
+        self.saved.bytes_since = self.segments.active().bytes.saturating_sub(taken.position);
         self.saved.snapshots.retain(|offset| !save.outdated.contains(&segment_name(*offset, "snapshot")));
         if taken.has_snapshot && self.saved.snapshots.last() != Some(&taken.offset) {
             self.saved.snapshots.push(taken.offset);

@@ -52,7 +52,7 @@ pub(super) struct Scanner {
     pub(super) epochs: EpochCache,
     /// Is this a search for damage? It reads less at a time, and takes blocks that the device cannot read for zeros.
     pub(super) seeks_damage: bool,
-    /// The budget that reads wait for; by default none.
+    /// The drive whose budget for background work the scanner's reads wait for. By default, they do not wait.
     pub(super) drive: DriveShare,
 }
 

@@ -8,10 +8,11 @@
 use std::rc::Rc;
 
 use super::Log;
-use super::aborts::AbortFiles;
+use super::aborts::{AbortFiles, LogAborts};
 use super::file::{FileState, SegmentFile, segment_name};
 use super::maintenance::StepError;
 use super::scan::Scanner;
+use super::segments::Segments;
 use super::small;
 use super::sparse::SparseIndex;
 
@@ -52,6 +53,17 @@ impl Seal {
         Ok(index.newest().map_or(-1, |(timestamp, _)| timestamp))
     }
 
+    /// Marks the segment as sealed, unless it has left the log meanwhile. `max_timestamp` is from [`Seal::execute`].
+    pub(super) fn apply(&self, max_timestamp: i64, segments: &mut Segments, aborts: &mut LogAborts) {
+        aborts.on_stale_files_written();
+        if let Some(segment) = segments.iter_mut().find(|segment| Rc::ptr_eq(&segment.file, &self.file)) {
+            segment.has_files = true;
+            segment.file.is_sealed.set(true);
+            segment.index = None;
+            segment.max_timestamp = Some(max_timestamp);
+        }
+    }
+
     /// Builds the index by reading the segment. It leaves out damaged batches, which reads will report.
     async fn rebuild(&self) -> Result<SparseIndex, StepError> {
         let mut index = SparseIndex::new(self.interval_bytes);
@@ -67,14 +79,13 @@ impl Seal {
 impl Log {
     /// Returns a step that seals the oldest unsealed segment, if it can be sealed now.
     pub(super) fn seal_due(&mut self) -> Option<Seal> {
-        let closed = self.segments.len() - 1;
-        let index = self.segments.iter().take(closed).position(|segment| !segment.has_files)?;
+        let index = self.segments.closed().position(|segment| !segment.has_files)?;
         let end_offset = self.segment_end_offset(index);
-        if end_offset > self.flushed_end_offset || self.segments[index].file.place.get() != FileState::Named {
+        if end_offset > self.flush.files_end_offset() || self.segments[index].file.place.get() != FileState::Named {
             return None;
         }
-        let with_stale = index..index.max(self.segment_of(self.stale_aborts_end - 1)) + 1;
-        if !self.demand_aborts(with_stale.clone()) {
+        let with_stale = self.aborts.files_to_write_with(index, &self.segments);
+        if !self.segments.demand_aborts(with_stale.clone(), &mut self.maintenance) {
             return None;
         }
         let segment = &self.segments[index];
@@ -86,15 +97,5 @@ impl Log {
             index: segment.index.clone(),
             abort_files: self.abort_files(with_stale),
         })
-    }
-    pub(super) fn on_sealed(&mut self, sealed: &Seal, max_timestamp: i64) {
-        self.stale_aborts_end = 0;
-        let mut segments = self.segments.iter_mut();
-        if let Some(segment) = segments.find(|segment| Rc::ptr_eq(&segment.file, &sealed.file)) {
-            segment.has_files = true;
-            segment.file.is_sealed.set(true);
-            segment.index = None;
-            segment.max_timestamp = Some(max_timestamp);
-        }
     }
 }

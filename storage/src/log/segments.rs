@@ -83,12 +83,32 @@ impl Segments {
         Segments { list, change: Change::None, outdated: VecDeque::new() }
     }
 
-    /// For updating what is known about the segments.
+    /// The segments, for updating what is known about them. The list itself cannot be changed this way.
     pub(super) fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut Segment> {
         self.list.iter_mut()
     }
+    /// The last segment, to which batches are appended.
+    #[inline]
+    pub(super) fn active(&self) -> &Segment {
+        self.list.back().expect("a log has a segment")
+    }
     pub(super) fn active_mut(&mut self) -> &mut Segment {
         self.list.back_mut().expect("a log has a segment")
+    }
+
+    /// All segments but the active one, oldest first.
+    pub(super) fn closed(&self) -> impl Iterator<Item = &Segment> {
+        self.list.range(..self.list.len() - 1)
+    }
+    /// The index of the segment that holds `offset`, or will hold it.
+    #[inline]
+    pub(super) fn index_holding(&self, offset: i64) -> usize {
+        self.list.partition_point(|segment| segment.base_offset <= offset).saturating_sub(1)
+    }
+    /// The offset at which the segment with this index ends.
+    #[inline]
+    pub(super) fn end_offset_of(&self, index: usize, log_end_offset: i64) -> i64 {
+        self.list.get(index + 1).map_or(log_end_offset, |next| next.base_offset)
     }
 
     /// Adds a new active segment.

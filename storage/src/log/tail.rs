@@ -22,7 +22,7 @@ use smallvec::{SmallVec, smallvec};
 
 use super::file::SegmentFile;
 use crate::disk::{BLOCK_BYTES, Blocks, IoBuffer};
-use eviction::Demand;
+use eviction::ReaderActivity;
 pub use eviction::TailUsage;
 
 /// Maximum number of bytes that one flush writes, unless a single batch is larger. A larger write would only make all
@@ -30,7 +30,7 @@ pub use eviction::TailUsage;
 pub(super) const FLUSH_BYTES_MAX: usize = (2 << 20) + (64 << 10);
 /// A chunk is larger than this only for a batch that needs it.
 const CHUNK_BYTES_MAX: usize = 128 << 10;
-/// A search tries this many of the newest chunks first.
+/// A search for an offset checks this many of the newest chunks before it falls back to a binary search.
 const RECENT_CHUNKS: usize = 8;
 /// Minimum distance between two entries of `Chunk::sparse_index`.
 const INDEX_INTERVAL_BYTES: usize = 4096;
@@ -66,9 +66,11 @@ pub(super) struct Chunk {
     pub(super) end_offset: i64,
     /// Base offset and index of some of the batches, so that a search need not visit every batch.
     sparse_index: SmallVec<[(i64, usize); 4]>,
-    /// The sum of the capacities of all earlier chunks, including dropped ones. So any run of chunks is measured at once.
+    /// The sum of the capacities of all earlier chunks, including dropped ones. The memory of consecutive chunks is
+    /// then one subtraction.
     memory_before: usize,
-    /// When the chunk got its last batch; `None` until the next [`super::Log::stamp_tail`].
+    /// The shard's stamp for when the chunk got its last batch. The shard evicts the chunks with the lowest stamps
+    /// first. `None` from an append until the next [`super::Log::stamp_tail`].
     stamp: Option<u64>,
 }
 
@@ -175,12 +177,12 @@ pub(super) struct Tail {
     chunks: VecDeque<Chunk>,
     /// What has been appended since the last write was planned.
     unwritten_bytes: usize,
-    demand: Demand,
+    readers: ReaderActivity,
 }
 
 impl Tail {
     pub(super) fn new(last: Option<Chunk>) -> Tail {
-        Tail { chunks: last.into_iter().collect(), unwritten_bytes: 0, demand: Demand::default() }
+        Tail { chunks: last.into_iter().collect(), unwritten_bytes: 0, readers: ReaderActivity::default() }
     }
 
     /// First offset that is in memory; the log's end if none is.
@@ -221,7 +223,7 @@ impl Tail {
         let (at, end) = (last.used, last.used + batch.len());
         let Memory::Open(buffer) = &mut last.memory else { unreachable!("the last chunk is open") };
         self.unwritten_bytes += batch.len();
-        self.demand.on_appended(batch.len());
+        self.readers.on_appended(batch.len());
         last.stamp = None;
         last.used = end;
         last.end_offset = header.end_offset();

@@ -166,7 +166,8 @@ impl Log {
         if self.offline.is_some() {
             return Err(ReadError::Offline);
         }
-        let (limit_end, in_files) = (limit_end_offset.min(self.offsets().flushed_end_offset), self.flushed_end_offset);
+        let limit_end = limit_end_offset.min(self.flush.durable_end_offset());
+        let in_files = self.flush.files_end_offset();
         let mut segments = Vec::new();
         for (index, segment) in self.segments.iter().enumerate() {
             let from_offset = segment.base_offset.max(self.log_start_offset);

@@ -18,7 +18,6 @@ use super::compact::Progress;
 use super::file::{FileState, SegmentFile, segment_name};
 use super::first_seen::FIRST_SEEN_NAME;
 use super::index_files::skip_to;
-use super::journalled::Journalled;
 use super::maintenance::{MaintenanceError, StepError};
 use super::recover::read_block;
 use super::reuse::cut::Cut;
@@ -202,7 +201,8 @@ impl TruncatePlan {
     /// Overwrites everything after the new log end with zeros, so that recovery cannot mistake a stale batch for the
     /// next one.
     async fn zero_rest(&self, ended: &mut Ended, reason: DeleteReason) -> Result<(), StepError> {
-        let (file, end) = (&ended.segment.file, ended.segment.bytes);
+        let file = &ended.segment.file;
+        let end = ended.segment.bytes;
         if file.place.get() == FileState::Missing {
             return Ok(());
         }
@@ -227,7 +227,8 @@ impl TruncatePlan {
     /// Writes the producer snapshot at the new end before it removes the outdated ones: without any snapshot, recovery
     /// would assume that there were no producers.
     async fn write_small(&mut self, ended: &Ended) -> Result<(), StepError> {
-        let (left, end_offset) = (&mut self.left, ended.end_offset);
+        let left = &mut self.left;
+        let end_offset = ended.end_offset;
         let bases = || self.kept[self.sealed_count..].iter().map(|(file, _)| file.base_offset.get());
         let offsets = bases().zip(bases().skip(1).chain([end_offset])).map(|(start, end)| start..end);
         AbortFiles::of(&left.aborts, &left.producers, offsets).write(&self.disk, &self.dir).await?;
@@ -272,14 +273,14 @@ impl Log {
         }
         let is_compacting = to_offset < self.log_end_offset && self.segments.revoke_claim();
         let is_truncating = self.segments.truncating_to().is_some();
-        if !self.is_flushed() || self.maintenance_in_flight || is_compacting || is_truncating {
+        if !self.is_flushed() || self.maintenance.is_step_in_flight() || is_compacting || is_truncating {
             return Err(TruncateError::Busy);
         }
         if to_offset >= self.log_end_offset {
             self.epochs.truncate_from_end(to_offset);
             return Ok(None);
         }
-        let last = self.segment_of(to_offset);
+        let last = self.segments.index_holding(to_offset);
         let index = self.segments[last].index.clone();
         let known = index.as_ref().and_then(|index| index.lookup(to_offset - 1));
         let safe = known.map_or(self.segments[last].base_offset, |place| place.last_offset + 1);
@@ -288,7 +289,7 @@ impl Log {
         let sealed_count = self.segments.range(..last).take_while(|segment| segment.has_files).count();
         let left = Left {
             producers: self.producers.clone(),
-            aborts: self.aborts.clone(),
+            aborts: self.aborts.entries().clone(),
             paging: self.segments.range(..sealed_count).map(|segment| segment.aborts).collect(),
             epochs: self.epochs.clone(),
             snapshots: self.saved.snapshots.clone(),
@@ -327,16 +328,16 @@ impl Log {
         self.cursors.clear();
         self.first_seen.clear();
         self.log_start_offset = self.log_start_offset.min(ended.end_offset);
-        (self.flushed_end_offset, self.log_end_offset) = (ended.end_offset, ended.end_offset);
-        self.journalled = Journalled::default();
+        self.log_end_offset = ended.end_offset;
+        self.flush.on_truncated(ended.end_offset);
         self.recovery_point = ended.end_offset;
         self.saved = Saved::at(self.saved.is_closing(), left.snapshots, left.epochs.clone());
-        self.saved.bytes_since = self.active().bytes;
-        (self.producers, self.aborts, self.epochs) = (left.producers, left.aborts, left.epochs);
+        self.saved.bytes_since = self.segments.active().bytes;
+        self.producers = left.producers;
+        self.epochs = left.epochs;
         self.producers.end_deleted_imports(self.log_start_offset);
         self.compacted.on_truncated(ended.end_offset);
-        let paging = left.paging.into_iter().chain(std::iter::repeat(Paging::InMemory));
-        self.segments.iter_mut().zip(paging).for_each(|(segment, aborts)| segment.aborts = aborts);
+        self.aborts.on_truncated(left.aborts, left.paging, &mut self.segments);
         self.settle_budgets();
         self.assert_offsets();
         Ok(self.log_end_offset)

@@ -75,7 +75,9 @@ pub(in crate::log) async fn load(
     end_offset: i64,
     bytes_max: usize,
 ) -> Result<Result<Loaded, String>, DiskError> {
-    let (mut aborts, mut on_disk, last_end) = (AbortIndex::default(), Vec::new(), end_offset);
+    let mut aborts = AbortIndex::default();
+    let mut on_disk = Vec::new();
+    let last_end = end_offset;
     let bases = || found.segments.iter().map(|(base_offset, _)| *base_offset).filter(|base| *base < end_offset);
     for (base_offset, end_offset) in bases().zip(bases().skip(1).chain([end_offset])) {
         if found.abort_indexes.binary_search(&base_offset).is_err() {
@@ -128,14 +130,15 @@ impl Log {
         self.producers.transactions_start().is_some()
     }
 
-    /// The files of the segments with these indexes, as far as they are flushed.
+    /// The `.txnindex` files of the segments with these indexes, as far as they are flushed.
     pub(in crate::log) fn abort_files(&self, indexes: impl IntoIterator<Item = usize>) -> AbortFiles {
         let offsets = |index| {
-            let (end_offset, base_offset) = (self.segment_end_offset(index), self.segments[index].base_offset);
-            base_offset..end_offset.min(self.flushed_end_offset).max(base_offset)
+            let base_offset = self.segments[index].base_offset;
+            let end_offset = self.segment_end_offset(index);
+            base_offset..end_offset.min(self.flush.files_end_offset()).max(base_offset)
         };
-        // The files of the others are complete.
+        // A segment whose entries are not in memory has a complete file already.
         let loaded = indexes.into_iter().filter(|index| self.segments[*index].aborts.is_loaded());
-        AbortFiles::of(&self.aborts, &self.producers, loaded.map(offsets))
+        AbortFiles::of(self.aborts.entries(), &self.producers, loaded.map(offsets))
     }
 }

@@ -15,23 +15,27 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::Traces;
 use super::files::read_entries;
+use super::{LogAborts, Traces};
 use crate::disk::{DiskError, DiskErrorReason};
 use crate::index::{AbortEntry, AbortIndex};
 use crate::log::Log;
 use crate::log::file::SegmentFile;
 use crate::log::files::LogFiles;
+use crate::log::maintenance::MaintenanceState;
 use crate::log::segment::Segment;
+use crate::log::segments::Segments;
+use crate::producers::ProducerTable;
 
-/// A segment is rolled when its entries take this much, because they are loaded together.
+/// A segment is rolled when its abort entries take this much memory, because they are loaded together.
 const SEGMENT_BYTES_MAX: usize = 512 << 10;
-/// No segment is rolled for fewer entries, nor for fewer than this many for each open transaction: the entries of
-/// those would stay in memory.
+/// A segment is rolled because of its abort entries only if it has at least this many.
 const ROLLED_MIN: usize = 64;
+/// Such a roll also needs this many entries for each open transaction. An open transaction will span the two segments,
+/// so its entry could never leave the memory.
 const ROLLED_PER_OPEN_MIN: usize = 8;
 
-/// Where the entries of a segment are.
+/// Where the abort entries of a segment are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum Paging {
     InMemory,
@@ -56,7 +60,7 @@ impl Segment {
     }
 }
 
-/// Loads the entries of one segment. It runs without borrowing the log.
+/// Loads the abort entries of one segment. It runs without borrowing the log.
 pub struct AbortsPlan {
     files: LogFiles,
     key: u64,
@@ -65,7 +69,7 @@ pub struct AbortsPlan {
 pub struct AbortsDone {
     key: u64,
     offsets: Range<i64>,
-    /// With whether they had to be rebuilt.
+    /// The segment's abort entries, and whether they had to be rebuilt from its batches.
     entries: Result<(AbortIndex, bool), DiskError>,
 }
 
@@ -89,7 +93,7 @@ impl AbortsPlan {
 }
 
 impl AbortsDone {
-    /// Returns whether the segment's file must be written again.
+    /// Adds the loaded entries to `aborts`. Returns whether the segment's `.txnindex` file must be written again.
     pub(in crate::log) fn add_to(self, aborts: &mut AbortIndex) -> Result<bool, DiskError> {
         let (entries, is_rebuilt) = self.entries?;
         aborts.restore_within(self.offsets, &entries);
@@ -97,44 +101,18 @@ impl AbortsDone {
     }
 }
 
-impl Log {
-    /// What must be loaded before committed records can be read from `offset` on. The caller plans that read right after
-    /// [`Log::apply_aborts`].
-    pub fn aborts_plan(&self, offset: i64) -> Option<AbortsPlan> {
-        self.plan_aborts_of(self.segment_of(offset))
+impl Segments {
+    /// The offset up to which the abort entries from `offset` on are in memory. That is at least `offset`.
+    pub(super) fn loaded_aborts_end(&self, offset: i64) -> i64 {
+        let mut ahead = self.range(self.index_holding(offset)..);
+        ahead.find(|segment| !segment.aborts.is_loaded()).map_or(i64::MAX, |it| it.base_offset.max(offset))
     }
 
-    pub(in crate::log) fn plan_aborts_of(&self, index: usize) -> Option<AbortsPlan> {
-        let segment = Some(&self.segments[index]).filter(|segment| !segment.aborts.is_loaded())?;
-        Some(AbortsPlan { files: self.files(index..index + 1, Rc::default()), key: segment.file.key.get() })
-    }
-
-    /// Does nothing if the segment has been loaded, changed or removed meanwhile.
-    pub fn apply_aborts(&mut self, done: AbortsDone) -> Result<(), DiskError> {
-        let mut waiting = self.segments.iter_mut().filter(|segment| !segment.aborts.is_loaded());
-        let Some(segment) = waiting.find(|segment| segment.file.key.get() == done.key) else { return Ok(()) };
-        if done.add_to(&mut self.aborts)? {
-            (segment.has_files, self.has_chores) = (false, true);
-        }
-        segment.aborts = if segment.aborts == Paging::Wanted { Paging::Pinned } else { Paging::InMemory };
-        self.abort_charge.set(self.aborts.memory_bytes());
-        Ok(())
-    }
-
-    /// As [`Log::apply_aborts`], but damage is no reason to take the log offline.
-    pub(in crate::log) fn on_aborts_loaded(&mut self, done: AbortsDone) -> Result<(), DiskError> {
-        let key = done.key;
-        self.apply_aborts(done).or_else(|error| {
-            let damaged = self.segments.iter_mut().find(|it| it.file.key.get() == key && it.file.is_suspect.get());
-            damaged.map(|segment| segment.aborts = Paging::Lost).ok_or(error)
-        })
-    }
-
-    /// Whether the entries of the segments with these indexes are in memory. If not, maintenance loads them, and the
-    /// caller asks again.
-    pub(in crate::log) fn demand_aborts(&mut self, indexes: Range<usize>) -> bool {
-        let has_all = self.segments.range(indexes.clone()).all(|segment| segment.aborts.is_loaded());
-        for segment in self.segments.iter_mut().skip(indexes.start).take(indexes.len()) {
+    /// Returns whether the abort entries of the segments with these indexes are in memory. If not, maintenance loads
+    /// them, and the caller asks again.
+    pub(in crate::log) fn demand_aborts(&mut self, indexes: Range<usize>, maintenance: &mut MaintenanceState) -> bool {
+        let has_all = self.range(indexes.clone()).all(|segment| segment.aborts.is_loaded());
+        for segment in self.iter_mut().skip(indexes.start).take(indexes.len()) {
             segment.aborts = match (has_all, segment.aborts.is_loaded()) {
                 (true, _) => Paging::InMemory,
                 (false, true) => Paging::Pinned,
@@ -142,60 +120,135 @@ impl Log {
                 (false, false) => Paging::Wanted,
             };
         }
-        self.has_chores |= !has_all;
+        maintenance.note_chores_if(!has_all);
         has_all
     }
 
-    pub(in crate::log) fn demand_aborts_for_repair(&mut self, index: usize) -> bool {
-        self.segments[index].has_lost_aborts() || self.demand_aborts(index..index + 1)
+    /// As [`Segments::demand_aborts`] for one segment, but also true if its entries are lost: a repair finds them
+    /// again.
+    pub(in crate::log) fn demand_aborts_for_repair(
+        &mut self,
+        index: usize,
+        maintenance: &mut MaintenanceState,
+    ) -> bool {
+        self[index].has_lost_aborts() || self.demand_aborts(index..index + 1, maintenance)
+    }
+}
+
+impl LogAborts {
+    /// Adds the loaded entries of a segment. Does nothing if the segment has been loaded, changed or removed meanwhile.
+    fn apply(
+        &mut self,
+        done: AbortsDone,
+        segments: &mut Segments,
+        maintenance: &mut MaintenanceState,
+    ) -> Result<(), DiskError> {
+        let mut waiting = segments.iter_mut().filter(|segment| !segment.aborts.is_loaded());
+        let Some(segment) = waiting.find(|segment| segment.file.key.get() == done.key) else { return Ok(()) };
+        if done.add_to(&mut self.entries)? {
+            // Maintenance seals the segment again, which replaces the damaged file.
+            segment.has_files = false;
+            maintenance.note_chores();
+        }
+        segment.aborts = if segment.aborts == Paging::Wanted { Paging::Pinned } else { Paging::InMemory };
+        self.charge.set(self.entries.memory_bytes());
+        Ok(())
+    }
+
+    /// As [`LogAborts::apply`], but if the load has failed on a damaged segment, marks its entries as lost and returns
+    /// no error. The log then stays online, so that the segment can be repaired.
+    pub(in crate::log) fn apply_or_mark_lost(
+        &mut self,
+        done: AbortsDone,
+        segments: &mut Segments,
+        maintenance: &mut MaintenanceState,
+    ) -> Result<(), DiskError> {
+        let key = done.key;
+        self.apply(done, segments, maintenance).or_else(|error| {
+            let damaged = segments.iter_mut().find(|it| it.file.key.get() == key && it.file.is_suspect.get());
+            damaged.map(|segment| segment.aborts = Paging::Lost).ok_or(error)
+        })
+    }
+
+    /// Charges the entries to the budgets anew. If they take more than the log's share of a budget that is nearly used
+    /// up, drops those of sealed segments from memory.
+    pub(in crate::log) fn fit_budget(&mut self, segments: &mut Segments, log_end_offset: i64) {
+        self.charge.set(self.entries.memory_bytes());
+        self.charge_spanning(segments, log_end_offset);
+        // During a compaction or a truncation, and after a repair, the files differ from the memory.
+        if self.charge.exceeded_share().is_none() || segments.is_changing() || self.stale_files_end > 0 {
+            return;
+        }
+        let mut segments = segments.iter_mut().peekable();
+        while let (Some(segment), Some(next)) = (segments.next(), segments.peek()) {
+            let is_stored = segment.aborts == Paging::InMemory && segment.has_files && !segment.file.is_suspect.get();
+            if is_stored && self.entries.remove_within(segment.base_offset..next.base_offset) {
+                segment.aborts = Paging::OnDisk;
+            }
+        }
+        self.charge.set(self.entries.memory_bytes());
+    }
+
+    /// Charges the entries whose transactions span segments. Counting them visits every segment, so a log within its
+    /// share of the budget for all entries is charged nothing.
+    fn charge_spanning(&mut self, segments: &Segments, log_end_offset: i64) {
+        let spanning_into = |index: usize| {
+            let start = segments[index].base_offset;
+            let end = segments.end_offset_of(index, log_end_offset);
+            match segments[index].aborts.is_loaded() {
+                true => self.entries.marked_in(start..end).filter(|entry| entry.first_offset < start).count(),
+                false => self.entries.count_from(start) - self.entries.count_from(end),
+            }
+        };
+        let count = self.charge.exceeded_share().map_or(0, |_| (0..segments.len()).map(spanning_into).sum());
+        self.spanning_charge.set(count * size_of::<AbortEntry>());
+    }
+
+    fn exceeds_spanning_share(&self) -> bool {
+        self.spanning_charge.exceeded_share().is_some()
+    }
+
+    /// Whether the `active` segment should be rolled, so that its entries can leave the memory.
+    pub(in crate::log) fn wants_roll(&self, active: &Segment, producers: &ProducerTable) -> bool {
+        let count = self.entries.count_from(active.base_offset);
+        let bytes_max = self.charge.exceeded_share().unwrap_or(usize::MAX).min(SEGMENT_BYTES_MAX);
+        count * size_of::<AbortEntry>() >= bytes_max
+            && count >= ROLLED_MIN.max(ROLLED_PER_OPEN_MIN * producers.open_transactions())
+    }
+}
+
+impl Log {
+    /// Plans the load of the abort entries that a read of committed records from `offset` needs; `None` if they are in
+    /// memory. The caller plans that read right after [`Log::apply_aborts`].
+    pub fn aborts_plan(&self, offset: i64) -> Option<AbortsPlan> {
+        self.plan_aborts_of(self.segments.index_holding(offset))
+    }
+
+    pub(in crate::log) fn plan_aborts_of(&self, index: usize) -> Option<AbortsPlan> {
+        let segment = Some(&self.segments[index]).filter(|segment| !segment.aborts.is_loaded())?;
+        Some(AbortsPlan { files: self.files(index..index + 1, Rc::default()), key: segment.file.key.get() })
     }
 
     pub(in crate::log) fn load_aborts_due(&self) -> Option<Box<AbortsPlan>> {
         self.plan_aborts_of(self.segments.iter().position(|segment| segment.aborts == Paging::Wanted)?).map(Box::new)
     }
 
-    /// Leaves entries to their files if they take more than the log's share of a budget that is nearly used up.
+    /// Adds the abort entries that an [`AbortsPlan`] has loaded. Does nothing if their segment has been loaded, changed
+    /// or removed meanwhile.
+    pub fn apply_aborts(&mut self, done: AbortsDone) -> Result<(), DiskError> {
+        self.aborts.apply(done, &mut self.segments, &mut self.maintenance)
+    }
+
+    /// Drops the abort entries of sealed segments from memory if they take more than the log's share of a budget that
+    /// is nearly used up.
     pub fn fit_aborts(&mut self) {
-        self.abort_charge.set(self.aborts.memory_bytes());
-        self.charge_spanning_aborts();
-        // During a compaction or a truncation, and after a repair, the files differ from the memory.
-        if self.abort_charge.exceeded_share().is_none() || self.segments.is_changing() || self.stale_aborts_end > 0 {
-            return;
-        }
-        let mut segments = self.segments.iter_mut().peekable();
-        while let (Some(segment), Some(next)) = (segments.next(), segments.peek()) {
-            let is_stored = segment.aborts == Paging::InMemory && segment.has_files && !segment.file.is_suspect.get();
-            if is_stored && self.aborts.remove_within(segment.base_offset..next.base_offset) {
-                segment.aborts = Paging::OnDisk;
-            }
-        }
-        self.abort_charge.set(self.aborts.memory_bytes());
+        self.aborts.fit_budget(&mut self.segments, self.log_end_offset);
     }
 
-    /// Whether the entries that cannot leave the memory exceed this log's share of their budget. Each roll may add one
-    /// for every open transaction, so a leader must then keep those few.
+    /// Whether the abort entries of transactions that span segments exceed this log's share of their budget. They
+    /// cannot leave the memory, and each roll may add one for every open transaction. So a leader must then limit the
+    /// number of open transactions.
     pub fn is_full_of_spanning_aborts(&self) -> bool {
-        self.spanning_abort_charge.exceeded_share().is_some()
-    }
-
-    /// Counting visits every segment, so a log within its share of all entries is charged nothing.
-    fn charge_spanning_aborts(&mut self) {
-        let spanning_into = |index: usize| {
-            let (start, end) = (self.segments[index].base_offset, self.segment_end_offset(index));
-            match self.segments[index].aborts.is_loaded() {
-                true => self.aborts.marked_in(start..end).filter(|entry| entry.first_offset < start).count(),
-                false => self.aborts.count_from(start) - self.aborts.count_from(end),
-            }
-        };
-        let count = self.abort_charge.exceeded_share().map_or(0, |_| (0..self.segments.len()).map(spanning_into).sum());
-        self.spanning_abort_charge.set(count * size_of::<AbortEntry>());
-    }
-
-    /// Should the active segment be rolled, so that its entries can leave the memory?
-    pub(in crate::log) fn is_full_of_aborts(&self) -> bool {
-        let count = self.aborts.count_from(self.active().base_offset);
-        let bytes_max = self.abort_charge.exceeded_share().unwrap_or(usize::MAX).min(SEGMENT_BYTES_MAX);
-        count * size_of::<AbortEntry>() >= bytes_max
-            && count >= ROLLED_MIN.max(ROLLED_PER_OPEN_MIN * self.producers.open_transactions())
+        self.aborts.exceeds_spanning_share()
     }
 }

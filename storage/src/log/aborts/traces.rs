@@ -11,18 +11,19 @@ use model::epochs::EpochCache;
 use model::transaction::{Marker, Outcome};
 use records::batch::{self, BatchHeader};
 
+use super::LogAborts;
 use crate::disk::DiskError;
 use crate::index::{AbortEntry, AbortIndex};
-use crate::log::Log;
 use crate::log::files::{LogFiles, StoredSegment};
 use crate::log::walk::{Part, Walk};
+use crate::producers::ProducerTable;
 
 /// The transactions that have batches in a new segment.
 #[derive(Default)]
 pub(in crate::log) struct Traces {
     /// The offset of the first transactional batch.
     pub(in crate::log) start_offset: Option<i64>,
-    /// The first offsets of those whose markers were not found yet.
+    /// The first offset of each transaction whose marker was not found yet.
     open: BTreeMap<ProducerId, i64>,
     aborted: Vec<AbortEntry>,
     /// The offsets of the segment's markers.
@@ -49,7 +50,8 @@ impl Traces {
         segment: &StoredSegment,
         epochs: &EpochCache,
     ) -> Result<Option<AbortIndex>, DiskError> {
-        let (mut traces, mut walk) = (Traces::default(), Walk::begin(segment, epochs, segment.offsets.start).await?);
+        let mut traces = Traces::default();
+        let mut walk = Walk::begin(segment, epochs, segment.offsets.start).await?;
         while let Some(part) = walk.next().await? {
             let Part::Batch(header) = part else { return Ok(None) };
             match walk.marker(&header).await? {
@@ -69,15 +71,17 @@ impl Traces {
     }
 
     fn end(&mut self, marker: &Marker, header: &BatchHeader) {
-        let (producer_id, marker_offset) = (marker.producer.id, header.base_offset);
+        let producer_id = marker.producer.id;
+        let marker_offset = header.base_offset;
         if let Some(first_offset) = self.open.remove(&producer_id).filter(|_| marker.outcome == Outcome::Abort) {
-            // The index lowers this for the transactions that it gets later.
+            // `AbortIndex::insert` lowers the stable offset when it gets a later entry whose transaction began earlier.
             let stable_offset = header.end_offset();
             self.aborted.push(AbortEntry { producer_id, first_offset, marker_offset, stable_offset });
         }
     }
 
-    /// Offsets are lost here. Markers may have been among them, and later ones are not theirs.
+    /// Forgets the open transactions at a range of lost offsets. Their markers may have been in that range, so a later
+    /// marker of the same producer may end another transaction.
     pub(in crate::log) fn on_loss(&mut self) {
         self.open.clear();
     }
@@ -105,24 +109,25 @@ impl Traces {
     }
 }
 
-impl Log {
-    /// A repair has replaced the segment with these offsets.
-    pub(in crate::log) fn on_traced(&mut self, offsets: Range<i64>, traces: Traces) {
-        let markers = self.aborts.marked_in(offsets).map(|entry| entry.marker_offset);
+impl LogAborts {
+    /// Updates the abort entries and the open transactions after a repair has replaced the segment with these offsets.
+    /// `traces` has the transactions of the new segment.
+    pub(in crate::log) fn on_repaired(&mut self, offsets: Range<i64>, traces: Traces, producers: &mut ProducerTable) {
+        let markers = self.entries.marked_in(offsets).map(|entry| entry.marker_offset);
         let gone: Vec<i64> = markers.filter(|offset| !traces.markers.contains(offset)).collect();
-        gone.into_iter().for_each(|offset| self.aborts.remove(offset..offset + 1));
+        gone.into_iter().for_each(|offset| self.entries.remove(offset..offset + 1));
         if let Some(start_offset) = traces.start_offset {
-            self.producers.note_transactions_from(start_offset);
+            producers.note_transactions_from(start_offset);
         }
         for entry in traces.aborted {
-            if self.aborts.insert(entry) {
-                self.stale_aborts_end = self.stale_aborts_end.max(entry.marker_offset + 1);
+            if self.entries.insert(entry) {
+                self.stale_files_end = self.stale_files_end.max(entry.marker_offset + 1);
             }
         }
         for (id, first_offset) in traces.open {
             // A later marker is not flushed yet.
-            if self.producers.last_marker_offset(id).is_none_or(|offset| offset < first_offset) {
-                self.producers.reopen(id, first_offset);
+            if producers.last_marker_offset(id).is_none_or(|offset| offset < first_offset) {
+                producers.reopen(id, first_offset);
             }
         }
     }

@@ -36,7 +36,8 @@ pub(super) struct Filter {
     pub(super) tombstones_end: i64,
     pub(super) delete_retention_ms: i64,
     pub(super) producers: Frozen,
-    /// [`Frozen::last_offsets`], which the filter's own thread collects.
+    /// The last offsets of the batches from which the producers' state can be rebuilt ([`Frozen::last_offsets`]). They
+    /// are collected on first use, so that the filter's thread does that work and not the shard.
     pub(super) last_of_producers: OnceLock<HashSet<i64>>,
     pub(super) injected: LogFaults,
 }

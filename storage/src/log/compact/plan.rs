@@ -10,7 +10,6 @@ use model::log::CompactionConfig;
 
 use super::{Compaction, CompactionPlan, Source};
 use crate::log::Log;
-use crate::log::aborts::Paging;
 use crate::log::segment::Segment;
 
 /// A compaction has the abort entries of this many segments loaded. Further ones without theirs wait for the next.
@@ -29,9 +28,10 @@ impl Log {
     /// Rolls the active segment if its first record has waited longer than `lag_max_ms`, because the active segment is
     /// never compacted. Returns whether it did: maintenance must then seal the segment. `now_ms` is wall-clock time.
     pub fn roll_for_compaction(&mut self, now_ms: i64) -> bool {
-        let (Some(config), active) = (self.config.compaction, self.active()) else { return false };
+        let Some(config) = self.config.compaction else { return false };
+        let active = self.segments.active();
         let age_ms = active.age_ms(now_ms);
-        let is_due = age_ms > config.lag_max_ms && self.may_roll_by_time() && !self.is_sealing_late();
+        let is_due = age_ms > config.lag_max_ms && self.may_roll_by_time() && !self.segments.is_sealing_late();
         if is_due {
             self.roll(now_ms);
             self.retention.wants_active_file = true;
@@ -59,7 +59,7 @@ impl Log {
     /// The memory that the keys of the next compaction can use, at most `bytes_max`.
     pub fn compaction_keys_bytes(&self, bytes_max: usize) -> usize {
         let from_offset = self.compacted.current.compacted_end.max(self.segments[0].base_offset);
-        let records = usize::try_from(self.flushed_end_offset - from_offset).unwrap_or(0);
+        let records = usize::try_from(self.flush.files_end_offset() - from_offset).unwrap_or(0);
         LatestOffsets::bytes_for(records, bytes_max)
     }
 
@@ -74,16 +74,18 @@ impl Log {
         keys_bytes_max: usize,
         secret: u128,
     ) -> Option<CompactionPlan> {
-        let (config, injected) = (self.config.compaction?, self.config.injected);
+        let config = self.config.compaction?;
+        let injected = self.config.injected;
         let count = self.compactable(&config, now_ms, replicated.high_watermark);
         let first_dirty = self.first_dirty().min(count);
-        if !self.demand_aborts(first_dirty..count.min(first_dirty + LOADED_MAX)) {
+        if !self.segments.demand_aborts(first_dirty..count.min(first_dirty + LOADED_MAX), &mut self.maintenance) {
             return None;
         }
         let count = (first_dirty..count).find(|index| !self.segments[*index].aborts.is_loaded()).unwrap_or(count);
         let source = |index: usize| {
             let segment = &self.segments[index];
-            let (file, end_offset) = (Rc::clone(&segment.file), self.segment_end_offset(index));
+            let file = Rc::clone(&segment.file);
+            let end_offset = self.segment_end_offset(index);
             let epochs = EpochCache::new(self.epochs_between(segment.base_offset, end_offset));
             Source { file, bytes: segment.bytes, end_offset, seen_ms: segment.seen_ms, epochs }
         };
@@ -93,10 +95,9 @@ impl Log {
         let known_end = sources.last().map(|source| source.end_offset).filter(|end| *end > from_offset)?;
         let tombstones_end = self.compacted.tombstones_end().min(replicated.everywhere_end);
         // Earlier compactions have removed the records of these transactions, and this one may remove their markers.
-        self.aborts.remove(i64::MIN..self.compacted.current.compacted_end);
-        self.segments.iter_mut().take(first_dirty).for_each(|segment| segment.aborts = Paging::InMemory);
+        self.aborts.remove_compacted(self.compacted.current.compacted_end, first_dirty, &mut self.segments);
         let filter = Filter {
-            aborted: AbortedRanges::of(self.aborts.overlapping(i64::MIN..known_end)),
+            aborted: AbortedRanges::of(self.aborts.entries().overlapping(i64::MIN..known_end)),
             hasher: KeyHasher::new(secret),
             latest: LatestOffsets::new(usize::try_from(known_end - from_offset).unwrap_or(usize::MAX), keys_bytes_max),
             known_end,
@@ -130,7 +131,7 @@ impl Log {
 
     /// The index of the first segment that is not compacted to its end.
     fn first_dirty(&self) -> usize {
-        self.segment_of(self.compacted.current.compacted_end)
+        self.segments.index_holding(self.compacted.current.compacted_end)
     }
 
     /// How many segments, from the oldest on, may be compacted now.
@@ -140,7 +141,8 @@ impl Log {
             return 0;
         }
         // Not `last_stable_offset`: an open transaction counts even below the log start, which may not be durable yet.
-        let limit = self.producers.stable_offset(high_watermark).min(self.flushed_end_offset).min(self.recovery_point);
+        let limit =
+            self.producers.stable_offset(high_watermark).min(self.flush.files_end_offset()).min(self.recovery_point);
         let mut old_count = self.segments.len() - 1;
         if config.lag_min_ms > 0 {
             // Visits all segments, so that ages that begin again do so together.
@@ -153,14 +155,14 @@ impl Log {
         let may_be = |index: &usize| self.segments[*index].has_files && self.segment_end_offset(*index) <= limit;
         let count = (0..old_count).take_while(may_be).count();
         // A changed config may need ages that are not known yet.
-        self.has_chores |= self.undated_for_compaction().is_some();
+        self.maintenance.note_chores_if(self.undated_for_compaction().is_some());
         self.replaceable(count)
     }
 
     /// A sealed segment whose age matters to compaction but is not known.
     pub(in crate::log) fn undated_for_compaction(&self) -> Option<&Segment> {
         let config = self.config.compaction?;
-        let mut closed = self.segments.iter().take(self.segments.len() - 1).enumerate();
+        let mut closed = self.segments.closed().enumerate();
         let first_dirty = self.first_dirty();
         let is_undated = |(index, segment): &(usize, &Segment)| {
             let for_min = config.lag_min_ms > 0 && segment.max_timestamp.is_none();

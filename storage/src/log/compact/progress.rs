@@ -129,6 +129,15 @@ pub(in crate::log) struct StoreProgress {
 }
 
 impl StoreProgress {
+    /// Returns a step if the files with the compaction's progress are outdated, and the log's directory exists.
+    pub(in crate::log) fn due(compacted: &Compacted, disk: &Disk, dir: &Rc<Home>) -> Option<StoreProgress> {
+        let is_due = !compacted.is_stored() && dir.is_made();
+        is_due.then(|| StoreProgress { disk: disk.clone(), dir: Rc::clone(dir), progress: compacted.current })
+    }
+    /// Records the progress that the executed step has stored.
+    pub(in crate::log) fn apply(&self, compacted: &mut Compacted) {
+        compacted.stored = self.progress;
+    }
     pub(in crate::log) async fn execute(&self) -> Result<(), StepError> {
         self.progress.store(&self.disk, &self.dir).await
     }
@@ -144,25 +153,13 @@ impl Log {
     pub fn on_replicated_everywhere(&mut self, end_offset: i64) {
         let progress = &mut self.compacted.current;
         progress.replicated_end = progress.replicated_end.max(end_offset.min(progress.compacted_end));
-        self.has_chores |= !self.compacted.is_stored();
+        self.maintenance.note_chores_if(!self.compacted.is_stored());
     }
     /// This follower copies a log whose [`Log::tombstones_complete_from`] is `offset`, and so inherits its gaps.
     pub fn inherit_missing_tombstones(&mut self, offset: i64) {
         let progress = &mut self.compacted.current;
         let own = progress.replicated_end.min(self.log_end_offset);
         progress.replicated_end = if offset > self.log_end_offset { offset } else { own };
-        self.has_chores |= !self.compacted.is_stored();
-    }
-
-    pub(in crate::log) fn store_progress_due(&self) -> Option<StoreProgress> {
-        let is_due = !self.compacted.is_stored() && self.dir.is_made();
-        is_due.then(|| StoreProgress {
-            disk: self.disk.clone(),
-            dir: Rc::clone(&self.dir),
-            progress: self.compacted.current,
-        })
-    }
-    pub(in crate::log) fn on_progress_stored(&mut self, step: &StoreProgress) {
-        self.compacted.stored = step.progress;
+        self.maintenance.note_chores_if(!self.compacted.is_stored());
     }
 }

@@ -58,7 +58,7 @@ impl Log {
         let before = within_reach(&mut (0..index).rev());
         let after = within_reach(&mut (index + 1..self.segments.len()));
         Some(Outcomes {
-            aborted: self.aborts.overlapping(offsets.clone()).copied().collect(),
+            aborted: self.aborts.entries().overlapping(offsets.clone()).copied().collect(),
             open: self.producers.open_since(),
             segments: self.files(index - before..index + 1 + after, Default::default()).segments,
             offsets,
@@ -92,7 +92,9 @@ pub(super) async fn find_lost(
     let Some(known) = files.outcomes.as_ref().filter(|it| it.offsets.contains(&lost.start)) else {
         return Ok(Vec::new());
     };
-    let (mut unmarked, mut found, mut bytes) = (BTreeSet::new(), Vec::new(), 0);
+    let mut unmarked = BTreeSet::new();
+    let mut found = Vec::new();
+    let mut bytes = 0;
     'search: for segment in known.segments.iter().filter(|it| it.has_transactions && !it.offsets.is_empty()) {
         let mut walk = Walk::begin(segment, &files.epochs, segment.offsets.start).await?;
         while let Some(part) = walk.next().await? {

@@ -9,6 +9,7 @@ use crate::destroy::{self, DeleteReason};
 use crate::disk::{BLOCK_BYTES, File};
 use crate::log::file::{PREPARED_NAME, SegmentFile, parse_segment_name};
 use crate::log::maintenance::StepError;
+use crate::log::segments::Segments;
 
 const SUFFIX: &str = ".reused";
 /// Freeing more at once would hold up the flushes of other files.
@@ -29,6 +30,13 @@ pub fn split_name(name: &str) -> Option<(&str, u64)> {
 pub(in crate::log) struct Cut(pub(in crate::log) Rc<SegmentFile>);
 
 impl Cut {
+    /// Returns a step for the oldest segment in a reused file, once that segment is rolled and flushed.
+    pub(in crate::log) fn due(segments: &Segments, files_end_offset: i64) -> Option<Cut> {
+        let unsealed = segments.iter().enumerate().rev().skip(1).take_while(|(_, it)| !it.has_files);
+        let (index, segment) = unsealed.filter(|(_, it)| it.file.is_reused()).last()?;
+        (segments[index + 1].base_offset <= files_end_offset).then(|| Cut(Rc::clone(&segment.file)))
+    }
+
     pub(in crate::log) async fn execute(&self) -> Result<(), StepError> {
         let file = &self.0;
         let Some(reused) = file.reused() else { return Ok(()) };

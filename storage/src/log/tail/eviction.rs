@@ -1,4 +1,5 @@
-//! Which flushed chunks a tail keeps, and what it tells the shard, which limits all tails together.
+//! Decides which flushed chunks a log's tail keeps in memory. Also reports the tail's memory to the shard, which limits
+//! the tails of all its logs together.
 //!
 //! *Invariants*: a chunk stays until the log's own file has all its batches. The partial last block always stays.
 //! *Why* a log without readers keeps little: it leaves the memory to other logs, and reuses its buffers while they are
@@ -14,53 +15,54 @@ use crate::log::Log;
 /// The memory of a log's tail. The partial last block does not count.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TailUsage {
-    /// For batches that the log's own file lacks, even if the journal has them.
+    /// Memory that cannot be freed, because the log's own file lacks its batches. The journal may have them.
     pub pinned_bytes: usize,
-    /// For batches that can be read from the file instead.
+    /// Memory that can be freed, because its batches can be read from the log's file instead.
     pub cached_bytes: usize,
-    /// The stamp of the oldest cached chunk, if there is one.
+    /// The stamp ([`Log::stamp_tail`]) of the oldest chunk that can be freed, if there is one.
     pub oldest: Option<u64>,
     /// Whether a consumer or a follower has read the log lately.
     pub is_read: bool,
 }
 
-/// What a tail knows of its readers.
+/// How consumers and followers read a log. It decides how many flushed chunks the log's tail keeps.
 #[derive(Default)]
-pub(super) struct Demand {
+pub(super) struct ReaderActivity {
     was_ever_read: Cell<bool>,
-    /// What has been appended since the last read.
+    /// The bytes that have been appended since the last read.
     unread_bytes: Cell<usize>,
-    /// See [`Log::take_missed_bytes`].
+    /// The bytes that were read from the files because the tail was cut short, until [`Log::take_missed_bytes`].
     missed_bytes: usize,
     high_watermark: Option<i64>,
 }
 
-impl Demand {
+impl ReaderActivity {
     pub(super) fn on_appended(&self, bytes: usize) {
         self.unread_bytes.update(|unread| unread + bytes);
     }
     /// Whether the log has grown so much without a read that no reader can be near its end.
-    fn has_lapsed(&self, tail_bytes_max: usize) -> bool {
+    fn are_all_far_behind(&self, tail_bytes_max: usize) -> bool {
         self.unread_bytes.get() > 2 * tail_bytes_max
     }
 }
 
 impl Log {
-    /// Gives `stamp` to the chunks that have got batches since the last call. Stamps must not fall.
+    /// Marks the tail's chunks that have got batches since the last call with `stamp`, which must never decrease. The
+    /// shard compares the stamps of all logs to evict the oldest chunks first. Also tells the tail the high watermark.
     pub fn stamp_tail(&mut self, stamp: u64, high_watermark: i64) {
         let changed = self.tail.chunks.iter_mut().rev().take_while(|chunk| chunk.stamp.is_none());
         changed.for_each(|chunk| chunk.stamp = Some(stamp));
-        self.tail.demand.high_watermark = Some(high_watermark);
+        self.tail.readers.high_watermark = Some(high_watermark);
     }
     pub fn tail_usage(&self) -> TailUsage {
-        let Tail { chunks, demand, .. } = &self.tail;
-        let pinned_bytes = self.tail.bytes_from(self.flushed_end_offset).saturating_sub(BLOCK_BYTES);
+        let Tail { chunks, readers, .. } = &self.tail;
+        let pinned_bytes = self.tail.bytes_from(self.flush.files_end_offset()).saturating_sub(BLOCK_BYTES);
         let cached_bytes = self.tail_bytes() - pinned_bytes;
         TailUsage {
             pinned_bytes,
             cached_bytes,
             oldest: chunks.front().filter(|_| cached_bytes > 0).map(|chunk| chunk.stamp.unwrap_or(u64::MAX)),
-            is_read: demand.was_ever_read.get() && !demand.has_lapsed(self.config.tail_cache_bytes),
+            is_read: readers.was_ever_read.get() && !readers.are_all_far_behind(self.config.tail_cache_bytes),
         }
     }
     /// Memory used by the tail in bytes, not counting one block, because the partial last block cannot be freed.
@@ -70,46 +72,48 @@ impl Log {
     /// Frees the oldest flushed chunks of the tail until it takes at most `bytes_max`. If that is not enough and
     /// everything is flushed, only the partial last block stays.
     pub fn shrink_tail(&mut self, bytes_max: usize) {
-        self.tail.evict(self.flushed_end_offset, bytes_max);
-        if self.tail.bytes() > bytes_max && self.tail.bytes_from(self.flushed_end_offset) == 0 {
+        self.tail.evict(self.flush.files_end_offset(), bytes_max);
+        if self.tail.bytes() > bytes_max && self.tail.bytes_from(self.flush.files_end_offset()) == 0 {
             self.tail.shrink();
         }
     }
-    /// Frees the chunk that [`TailUsage::oldest`] stands for.
+    /// Frees the oldest flushed chunk of the tail, whose stamp is [`TailUsage::oldest`].
     pub fn evict_oldest_chunk(&mut self) {
         self.shrink_tail(self.tail.bytes().saturating_sub(1));
     }
-    /// About how much was read from the files since the last call, although a tail of full length would have had it.
+    /// Returns about how many bytes were read from the files since the last call, although the tail would have had them
+    /// at its configured size.
     pub fn take_missed_bytes(&mut self) -> usize {
-        std::mem::take(&mut self.tail.demand.missed_bytes)
+        std::mem::take(&mut self.tail.readers.missed_bytes)
     }
 
-    /// A read of up to `bytes_max` begins below the tail.
+    /// Counts a read of up to `bytes_max` that goes to the files, because the tail no longer has `offset`.
     pub(in crate::log) fn on_tail_missed(&mut self, offset: i64, bytes_max: usize) {
         let lag_bytes = self.readable_bytes(offset, self.log_end_offset);
         if lag_bytes <= self.config.tail_cache_bytes {
-            self.tail.demand.missed_bytes += lag_bytes.min(bytes_max);
+            self.tail.readers.missed_bytes += lag_bytes.min(bytes_max);
         }
     }
-    /// Applies the limit of a single log.
+    /// Evicts flushed chunks until the tail is within this log's own limit, which depends on how the log is read.
     pub(in crate::log) fn limit_tail(&mut self) {
         let usual_bytes = self.config.tail_cache_bytes;
-        let demand = &self.tail.demand;
-        let bytes_max = match demand.high_watermark {
-            _ if demand.has_lapsed(usual_bytes) => usual_bytes / 16,
-            // Consumers read just below the high watermark, however far a slow follower holds it back.
+        let readers = &self.tail.readers;
+        let bytes_max = match readers.high_watermark {
+            _ if readers.are_all_far_behind(usual_bytes) => usual_bytes / 16,
+            // Consumers read just below the high watermark, so the tail keeps that part even if a slow follower holds
+            // the high watermark far back.
             Some(offset) => usual_bytes.max(self.tail.bytes_from(offset) + usual_bytes / 2),
             None => usual_bytes,
         };
-        self.tail.evict(self.flushed_end_offset, bytes_max);
+        self.tail.evict(self.flush.files_end_offset(), bytes_max);
     }
 }
 
 impl Tail {
-    /// A consumer or a follower reads the log, at any offset.
+    /// Records that a consumer or a follower has read the log, at any offset.
     pub(in crate::log) fn on_read(&self) {
-        self.demand.was_ever_read.set(true);
-        self.demand.unread_bytes.set(0);
+        self.readers.was_ever_read.set(true);
+        self.readers.unread_bytes.set(0);
     }
     /// Drops the oldest flushed chunks until the tail takes at most `bytes_max`. The last chunk always stays, because
     /// the next one needs its partial last block.
@@ -147,7 +151,7 @@ impl Tail {
     pub(in crate::log) fn counted_bytes(&self) -> usize {
         self.chunks.iter().map(Chunk::capacity).sum()
     }
-    /// The memory of the chunks that have `offset` or later ones.
+    /// The memory of the chunks that hold `offset` or later offsets.
     fn bytes_from(&self, offset: i64) -> usize {
         self.bytes_without(self.chunks_below(offset))
     }

@@ -82,10 +82,10 @@ fn indexes_share_their_budget_and_stay_even() {
         if budgets.indexes.is_exceeded() {
             rigs.iter_mut().for_each(|rig| rig.log().fit_indexes());
         }
-        assert!(rigs.iter_mut().map(|rig| rig.log().active().index_bytes()).sum::<usize>() <= 33 << 10);
+        assert!(rigs.iter_mut().map(|rig| rig.log().segments.active().index_bytes()).sum::<usize>() <= 33 << 10);
     }
     for mut rig in rigs {
-        let index = rig.log().active().index.clone().expect("it is not sealed");
+        let index = rig.log().segments.active().index.clone().expect("it is not sealed");
         for offset in 0..1_000 {
             assert!((0..100).contains(&(offset - index.lookup(offset).unwrap().last_offset)), "{offset}");
             assert!((0..100).contains(&(offset - index.lookup_time(offset).unwrap())), "{offset}");

@@ -80,7 +80,7 @@ fn a_log_is_rolled_by_time_before_it_has_written_back() {
     assert!(!rig.store(100) && rig.store(100));
     rig.now_ms += 6_000;
     rig.look_over(2);
-    assert_eq!(rig.log().active().base_offset, 2);
+    assert_eq!(rig.log().segments.active().base_offset, 2);
     // As after a roll for compaction. The next file must wait for the write-back.
     rig.log().retention.wants_active_file = true;
     rig.maintain();

@@ -31,7 +31,7 @@ impl Rig {
         panic!("no file is reused");
     }
     pub(super) fn fill_until_reused(&mut self, bytes: usize) {
-        self.fill_until(bytes, |rig| rig.log().active().file.is_reused());
+        self.fill_until(bytes, |rig| rig.log().segments.active().file.is_reused());
     }
     fn names_ending(&self, suffix: &str) -> Vec<String> {
         let entries = sim_block_on(&self.sim, self.disk.list(&self.dir)).expect("the disk works");
@@ -50,7 +50,7 @@ fn rig(seed: u64, batch_bytes: usize) -> Rig {
 fn a_write_to_a_reused_file_is_cheap_only_while_the_file_is_open() {
     let mut rig = rig(1, BLOCK_BYTES);
     assert!(rig.log().overwrites());
-    rig.log().active().file.close();
+    rig.log().segments.active().file.close();
     assert!(!rig.log().overwrites());
 }
 
@@ -60,7 +60,7 @@ fn old_bytes_that_imitate_the_next_batches_are_never_taken() {
     let (mut kept, mut lost) = (0, 0);
     for seed in 0..200 {
         let mut rig = rig(seed, BLOCK_BYTES);
-        let (file, end_offset) = (rig.log().active().file.clone(), rig.acknowledged_end);
+        let (file, end_offset) = (rig.log().segments.active().file.clone(), rig.acknowledged_end);
         let mut old = batch(1, 1024, rig.now_ms, 66).repeat(40);
         old.chunks_mut(1024).zip(end_offset..).for_each(|(forged, offset)| batch::assign(forged, offset, rig.epoch));
         sim_block_on(&rig.sim, async {
@@ -93,7 +93,7 @@ fn an_overwrite_is_durable_without_a_flush_of_its_file() {
     rig.append(&batch(1, 3_000, 0, 2)).unwrap();
     assert_eq!(rig.flush().unwrap().flush_error, None);
     // A defragmenter may move the blocks of a closed file.
-    rig.log().active().file.close();
+    rig.log().segments.active().file.close();
     rig.append(&batch(1, 3_000, 0, 3)).unwrap();
     assert!(rig.flush().unwrap().flush_error.is_some());
 }
@@ -129,7 +129,7 @@ fn deleted_bytes_go_when_the_log_is_idle_or_closed_the_disk_is_tight_or_their_ti
 #[test]
 fn with_a_damaged_or_outdated_mark_a_file_stays_as_it_is_and_the_log_closed() {
     let mut rig = rig(1, 3_000);
-    let path = rig.log().active().file.path();
+    let path = rig.log().segments.active().file.path();
     let (table, outdated) = rig.sim.durable_files(Path::new("/data/ends")).pop_first().unwrap();
     rig.replace_all(3_000);
     let (before, marks) = (rig.sim.file_bytes(&path), rig.sim.file_bytes(&table).unwrap());
@@ -155,7 +155,7 @@ fn a_mark_from_before_the_first_write_is_outdated_under_either_name_of_the_file(
         rig.fill_until(5_000, |rig| rig.names_ending(".reused").len() == 2);
         let file = rig.log().prepared.clone().unwrap();
         let (table, outdated) = rig.sim.durable_files(Path::new("/data/ends")).pop_first().unwrap();
-        while rig.log().active().file.path() != file.path() {
+        while rig.log().segments.active().file.path() != file.path() {
             rig.append(&batch(1, 5_000, rig.now_ms, 2)).unwrap();
             rig.flush_all();
         }
@@ -181,7 +181,7 @@ fn a_mark_from_before_the_first_write_is_outdated_under_either_name_of_the_file(
 fn a_damaged_header_in_an_acknowledged_write_costs_no_other_batch() {
     for is_set_aside in [false, true] {
         let mut rig = rig(1, BLOCK_BYTES);
-        let path = rig.log().active().file.path();
+        let path = rig.log().segments.active().file.path();
         (0..3).for_each(|_| _ = rig.append(&batch(1, BLOCK_BYTES, 0, 2)).unwrap());
         rig.flush_all();
         rig.checkpoint();

@@ -1,0 +1,165 @@
+//! Loads the state that a log has saved beside its segments: leader epochs, producers and aborted transactions. After
+//! the scan, replaces the files that have proved damaged or outdated.
+//!
+//! *Invariants*: whatever a file cannot supply is rebuilt from the batches, so the scan then begins earlier.
+
+use model::epochs::EpochCache;
+
+use super::Recovery;
+use crate::disk::DiskError;
+use crate::index::AbortIndex;
+use crate::log::aborts::{self, AbortFiles, Loaded};
+use crate::log::file::segment_name;
+use crate::log::maintenance::StepError;
+use crate::log::open::{Found, OpenError, RecoveryReport};
+use crate::log::save::EPOCHS_NAME;
+use crate::log::small;
+use crate::producers::ProducerTable;
+
+/// Recovery keeps abort entries in memory up to the shard's budget for them, divided by this number. It takes so little
+/// because the budget is charged only when the log is open.
+const ABORT_BUDGET_DIVISOR: usize = 256;
+
+impl Recovery<'_> {
+    /// Loads the leader epochs and the newest valid producer snapshot, and sets `end_offset` to where the scan must
+    /// begin.
+    pub(super) async fn begin(&mut self) -> Result<(), OpenError> {
+        self.report = RecoveryReport::default();
+        self.epochs = self.known_epochs().await?;
+        self.segments.clear();
+        self.scanner = None;
+        self.index_bytes = 0;
+        self.aborts_on_disk = Vec::new();
+        let first_offset = self.found.segments.first().map_or(self.known.log_start_offset, |(base, _)| *base);
+        let recovery_point = self.known.recovery_point.max(first_offset);
+        // If there is no snapshot at all, no producer was known at the recovery point.
+        self.producers = ProducerTable::default();
+        self.producers_from = if self.must_save() || self.has_only_segments() { first_offset } else { recovery_point };
+        while let Some(offset) = self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers)
+        {
+            let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
+            match ProducerTable::decode(self.disk, bytes).await {
+                Ok(table) => {
+                    self.producers = table;
+                    self.producers_from = offset;
+                    break;
+                }
+                Err(_) => {
+                    // The snapshot is damaged: all batches since the previous one, or since the log's beginning, are
+                    // read instead.
+                    self.found.snapshots.pop();
+                    self.useless_snapshots.push(offset);
+                    self.producers_from = first_offset;
+                }
+            }
+        }
+        self.begin_transactions(first_offset).await?;
+        // Without a segment the log is empty. `refuse_to_lose` fails if the log should have records.
+        let is_empty = self.found.segments.is_empty();
+        self.end_offset =
+            if is_empty { first_offset } else { recovery_point.min(self.producers_from).max(first_offset) };
+        Ok(())
+    }
+
+    /// Loads the aborted transactions below `producers_from`, or gives up the snapshots so that the scan finds them.
+    async fn begin_transactions(&mut self, first_offset: i64) -> Result<(), OpenError> {
+        self.aborts = AbortIndex::default();
+        if self.producers_from < first_offset {
+            self.producers.forget_open();
+            self.producers.note_gap(first_offset);
+        }
+        if self.producers_from > first_offset && !self.config.injected.forget_producers {
+            match self.load_aborts().await? {
+                Ok(loaded) => {
+                    self.aborts = loaded.aborts;
+                    self.aborts_on_disk = loaded.on_disk;
+                }
+                Err(reason) => {
+                    tracing::warn!("{}: {reason}; reading the whole log to find its transactions", self.dir.display());
+                    self.useless_snapshots.append(&mut self.found.snapshots);
+                    self.producers = ProducerTable::default();
+                    self.producers_from = first_offset;
+                    self.rebuilds_aborts = true;
+                }
+            }
+        }
+        self.producers.on_high_watermark(self.known.high_watermark);
+        Ok(())
+    }
+
+    async fn load_aborts(&self) -> Result<Result<Loaded, String>, DiskError> {
+        let has_files = self.found.abort_indexes.first().is_some_and(|base_offset| *base_offset < self.producers_from);
+        if self.found.snapshots.is_empty() && (has_files || self.known.has_transactions) {
+            return Ok(Err("there is no producer snapshot".to_owned()));
+        }
+        // Compaction may have removed markers since an older snapshot was taken.
+        let is_old = self.producers_from < self.known.recovery_point || !self.useless_snapshots.is_empty();
+        if is_old && self.found.has_compacted && self.producers.open_transactions() > 0 {
+            return Ok(Err("the newest producer snapshot cannot be used".to_owned()));
+        }
+        let bytes_max = self.budgets.aborts.bytes_max() / ABORT_BUDGET_DIVISOR;
+        aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from, bytes_max).await
+    }
+
+    /// Whether the directory has segments only, as when an operator has deleted all files that can be rebuilt. The lack
+    /// of a snapshot then does not prove that the log had no producers.
+    pub(super) fn has_only_segments(&self) -> bool {
+        let Found { snapshots, indexes, abort_indexes, .. } = &self.found;
+        self.known.recovery_point > 0 && snapshots.is_empty() && indexes.is_empty() && abort_indexes.is_empty()
+    }
+
+    /// Must recovery write a new snapshot, because it has not used the newest one?
+    fn must_save(&self) -> bool {
+        self.rebuilds_aborts || !self.useless_snapshots.is_empty()
+    }
+
+    /// The leader epochs from the log's own checkpoint, with the later changes from the epoch journal. A damaged
+    /// checkpoint is ignored: then the epochs come from the epoch journal and from the scanned batches.
+    async fn known_epochs(&mut self) -> Result<EpochCache, OpenError> {
+        let mut epochs = EpochCache::default();
+        if self.found.has_epochs {
+            let text = self.disk.read_small(&self.dir.join(EPOCHS_NAME)).await?;
+            match EpochCache::from_text(&text) {
+                Ok(known) => epochs = known,
+                Err(error) => tracing::warn!("{}/{EPOCHS_NAME}: {error}", self.dir.display()),
+            }
+            self.saved.epochs = Some(epochs.clone());
+        }
+        Ok(self.known.epochs(epochs))
+    }
+
+    /// Removes epochs that begin beyond the log's end from the log's checkpoint: they would become wrong entries once
+    /// the log has grown beyond their start.
+    pub(super) async fn replace_epochs(&mut self) -> Result<(), OpenError> {
+        let known = self.saved.epochs.as_ref().map(EpochCache::entries).unwrap_or_default();
+        if known.last().is_some_and(|(_, start_offset)| *start_offset > self.end_offset) {
+            let text = (EPOCHS_NAME.to_owned(), self.epochs.to_text().into_bytes());
+            small::replace(self.disk, self.dir, vec![text]).await.map_err(StepError::into_disk_error)?;
+            self.saved.epochs = Some(self.epochs.clone());
+        }
+        Ok(())
+    }
+
+    /// Removes the useless snapshots, but writes a valid one first: without any snapshot, the next recovery would
+    /// assume that there were no producers.
+    pub(super) async fn replace_snapshots(&mut self) -> Result<(), OpenError> {
+        if !self.must_save() {
+            return Ok(());
+        }
+        let unsealed = || self.segments.iter().skip_while(|it| it.has_files);
+        let ends = unsealed().skip(1).map(|next| next.base_offset).chain([self.end_offset]);
+        let offsets = unsealed().zip(ends).filter(|(it, _)| it.aborts.is_loaded()).map(|(it, end)| it.base_offset..end);
+        let files = AbortFiles::of(&self.aborts, &self.producers, offsets);
+        files.write(self.disk, self.dir).await.map_err(StepError::into_disk_error)?;
+        let snapshot = (segment_name(self.end_offset, "snapshot"), self.producers.freeze().encode(self.disk).await);
+        small::replace(self.disk, self.dir, vec![snapshot]).await.map_err(StepError::into_disk_error)?;
+        self.saved.snapshots.retain(|offset| *offset < self.end_offset);
+        self.saved.snapshots.push(self.end_offset);
+        for offset in self.useless_snapshots.iter().filter(|offset| **offset != self.end_offset) {
+            self.remove(&segment_name(*offset, "snapshot")).await?;
+        }
+        // Without this flush, a power cut could bring a removed snapshot back, and recovery would trust it once the log
+        // has grown beyond its offset.
+        Ok(self.disk.sync_dir(self.dir).await?)
+    }
+}
