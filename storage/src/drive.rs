@@ -1,4 +1,5 @@
-//! Shares a drive between the shards, and keeps its queue short: an acknowledgement waits behind all that is in it.
+//! Shares a drive between the shards, and keeps the drive's queue short, because the write for a produce request waits
+//! behind everything in that queue. Background work must first get a [`Claim`] on a budget of bytes in flight.
 //!
 //! *Which core*: all shards share a [`Drive`], each through its own [`DriveShare`].
 //! *Invariants*: a flush cycle waits neither for the budget nor for the lock. The holder of an admitted [`Claim`] waits
@@ -24,16 +25,18 @@ pub use budget::Lane;
 use budget::{Budget, Ticket};
 use gauge::Gauge;
 
-/// The least that an operation costs. Drives limit their operations as well as their bytes.
+/// Every read or write counts as at least this many bytes, because drives limit operations as well as bytes per second.
 pub const OPERATION_BYTES: usize = 32 << 10;
 
-/// The device of a file system.
+/// The limits on background work and on flush cycles for the device of one file system. All shards share them.
 pub struct Drive {
     state: Mutex<State>,
-    /// The gauge has seen a fast cycle in the period that ends at this time, and needs no further ones.
+    /// Until this time, fast flush cycles are not reported to the gauge, which spares them the lock. The gauge has
+    /// already seen one in its current period.
     fast_until_ns: AtomicU64,
-    /// A copy of [`Gauge::cycle_interval`].
+    /// A copy of [`Gauge::cycle_interval`], which flush cycles read without the lock.
     cycle_interval_ns: AtomicU64,
+    /// When the current interval ends, and each shard may begin its next flush cycle.
     interval_end_ns: AtomicU64,
 }
 
@@ -56,8 +59,9 @@ impl Drive {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Follows up on a change: adjusts the limits if that is due, and wakes the claims that fit now.
-    fn settle(&self, mut state: MutexGuard<'_, State>) {
+    /// Adjusts the limits if the gauge's period is over, admits the claims that fit the budget now, and releases the
+    /// lock. Call this after every change of the state.
+    fn adjust_and_admit(&self, mut state: MutexGuard<'_, State>) {
         let State { gauge, budget } = &mut *state;
         if gauge.is_due() {
             gauge.adjust(budget.take_demand());
@@ -69,18 +73,20 @@ impl Drive {
     }
 }
 
-/// A shard's access to a drive. Cheap to clone. The default limits nothing, and serves code outside a shard.
+/// A shard's access to a drive. Cheap to clone. The default value limits nothing, and is for code that runs outside
+/// a shard.
 #[derive(Clone, Default)]
-pub struct DriveShare(Option<Rc<User>>);
+pub struct DriveShare(Option<Rc<ShardAccess>>);
 
-struct User {
+struct ShardAccess {
     drive: Arc<Drive>,
     shard: ShardId,
     clock: Box<dyn Fn() -> Monotonic>,
     /// The number of calls of [`DriveShare::count_delayed`].
     round: Cell<u64>,
-    /// The unfinished claims of this round, and those of earlier rounds.
+    /// The number of unfinished claims that were made since the last [`DriveShare::count_delayed`].
     new_claims: Cell<usize>,
+    /// The number of unfinished claims that were made before the last [`DriveShare::count_delayed`].
     delayed_claims: Cell<usize>,
 }
 
@@ -92,7 +98,7 @@ impl fmt::Debug for DriveShare {
 
 impl DriveShare {
     pub fn new(drive: Arc<Drive>, shard: ShardId, clock: impl Fn() -> Monotonic + 'static) -> DriveShare {
-        DriveShare(Some(Rc::new(User {
+        DriveShare(Some(Rc::new(ShardAccess {
             drive,
             shard,
             clock: Box::new(clock),
@@ -102,25 +108,26 @@ impl DriveShare {
         })))
     }
 
-    /// Queues background work that moves this many bytes.
+    /// Queues a claim for background work that reads or writes this many bytes. The work begins once it is admitted.
     pub fn claim(&self, lane: Lane, bytes: usize) -> Claim {
         let Some(user) = &self.0 else { return Claim::default() };
         let mut state = user.drive.lock();
         let ticket = state.budget.queue(user.shard, lane, bytes.max(OPERATION_BYTES));
-        user.drive.settle(state);
+        user.drive.adjust_and_admit(state);
         user.new_claims.update(|count| count + 1);
-        Claim(Some(Queued { user: Rc::clone(user), ticket, round: user.round.get() }))
+        Claim(Some(ClaimState { user: Rc::clone(user), ticket, round: user.round.get() }))
     }
 
-    /// The number of unfinished claims that are older than the last call.
+    /// Returns the number of this shard's claims that were made before the previous call, and are still unfinished.
     pub fn count_delayed(&self) -> usize {
         let Some(user) = &self.0 else { return 0 };
         user.round.update(|round| round + 1);
         user.delayed_claims.replace(user.delayed_claims.get() + user.new_claims.take())
     }
 
-    /// A flush cycle begins. If the drive is short of operations, returns when the shard's next one may begin. All shards
-    /// get the same time, because a request waits for the last of its shards.
+    /// Call this when a flush cycle begins. If the drive cannot keep up with the number of writes, returns the earliest
+    /// time for the shard's next cycle. All shards get the same time, because a produce request waits for the slowest
+    /// of its shards.
     pub fn on_cycle_begun(&self, now: Monotonic) -> Option<Monotonic> {
         let drive = &self.0.as_ref()?.drive;
         let interval_ns = Some(drive.cycle_interval_ns.load(Relaxed)).filter(|ns| *ns > 0)?;
@@ -129,9 +136,10 @@ impl DriveShare {
         Some(Monotonic(moved.err().unwrap_or(next_ns)))
     }
 
-    /// The writes of a flush cycle have completed. Its flush does not count, because the shards share those.
+    /// Reports that a flush cycle has written `bytes` in `time`. The time excludes the flush after the writes, because
+    /// the shards share their flushes.
     pub fn on_cycle_written(&self, now: Monotonic, time: Duration, bytes: usize) {
-        let Some(User { drive, .. }) = self.0.as_deref() else { return };
+        let Some(ShardAccess { drive, .. }) = self.0.as_deref() else { return };
         let is_fast = time < gauge::CYCLE_DELAY_MAX;
         if is_fast && now.0 < drive.fast_until_ns.load(Relaxed) {
             return;
@@ -141,47 +149,48 @@ impl DriveShare {
         if is_fast {
             drive.fast_until_ns.store(state.gauge.period_end().0, Relaxed);
         }
-        drive.settle(state);
+        drive.adjust_and_admit(state);
     }
 
-    /// The shard has stopped. Its tasks may never run again, so the other shards must not wait for their claims.
+    /// Gives up all claims of this shard, which has stopped. Its tasks may never run again to drop their claims, and
+    /// the other shards would wait forever.
     pub fn leave(&self) {
         let Some(user) = &self.0 else { return };
         let mut state = user.drive.lock();
         let abandoned = state.budget.remove_shard(user.shard);
-        user.drive.settle(state);
+        user.drive.adjust_and_admit(state);
         // Dropping a waker may drop its task, whose claims take the lock.
         drop(abandoned);
     }
 }
 
-/// A place in the queue for a drive's budget, and then a part of that budget. Dropping the claim gives up either. The
-/// default is admitted at once.
+/// A request to do background work on a drive. It first waits in a queue; once admitted, it holds a part of the drive's
+/// budget of bytes in flight. Dropping the claim gives up its place or its part. The default value is admitted at once.
 #[derive(Default)]
 #[must_use]
-pub struct Claim(Option<Queued>);
+pub struct Claim(Option<ClaimState>);
 
-struct Queued {
-    user: Rc<User>,
+struct ClaimState {
+    user: Rc<ShardAccess>,
     ticket: Ticket,
     round: u64,
 }
 
 impl Claim {
-    /// Ready once the work may begin.
+    /// Returns `Ready` once the claim is admitted, and its work may begin.
     pub fn poll_admitted(&self, waker: &Waker) -> Poll<()> {
         self.0
             .as_ref()
-            .map_or(Poll::Ready(()), |Queued { user, ticket, .. }| user.drive.lock().budget.poll(*ticket, waker))
+            .map_or(Poll::Ready(()), |ClaimState { user, ticket, .. }| user.drive.lock().budget.poll(*ticket, waker))
     }
 
     pub async fn admitted(&self) {
         poll_fn(|context| self.poll_admitted(context.waker())).await;
     }
 
-    /// Does the work once it is admitted.
+    /// Waits until the claim is admitted, runs `work`, and reports its duration to the drive's gauge.
     pub async fn run<T>(self, work: impl Future<Output = T>) -> T {
-        let Some(Queued { user, .. }) = &self.0 else { return work.await };
+        let Some(ClaimState { user, .. }) = &self.0 else { return work.await };
         self.admitted().await;
         let begun = (user.clock)();
         let output = work.await;
@@ -193,11 +202,11 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let Some(Queued { user, ticket, round }) = &self.0 else { return };
+        let Some(ClaimState { user, ticket, round }) = &self.0 else { return };
         let claims = if *round == user.round.get() { &user.new_claims } else { &user.delayed_claims };
         claims.update(|count| count - 1);
         let mut state = user.drive.lock();
         state.budget.remove(*ticket);
-        user.drive.settle(state);
+        user.drive.adjust_and_admit(state);
     }
 }

@@ -17,7 +17,7 @@
 //!
 //! ```text
 //! <data-dir>/journal/<shard>-<0|1>-<secret>   entries, each at the start of a block; then older entries, or zeros
-//! <data-dir>/journal/spare-<shard>-<0|1>      such a file between two runs, with nothing to replay
+//! <data-dir>/journal/spare-<shard>-<0|1>      a journal file kept for the next run, with nothing to replay
 //! <data-dir>/journal-reserve/<shard>          allocated and never written, so no copy shares its blocks
 //! ```
 
@@ -44,7 +44,7 @@ use crate::drive::{DriveShare, Lane};
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of entries that are written, but not known to be durable. Any of them may be missing after a crash.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
-/// The new journals of all shards take at most one of this many parts of the free space.
+/// The new journals of all shards together take at most the disk's free space divided by this number.
 pub const FREE_SPACE_PARTS: u64 = 16;
 
 const RESERVE_NAME: &str = "journal-reserve";
@@ -123,7 +123,7 @@ impl Journal {
         Ok(Journal::of_files(disk, data_dir, shard, files, bytes, secret).await)
     }
 
-    /// An empty journal in two files whose blocks and names are durable.
+    /// Makes an empty journal of two `files`, whose blocks and names must be durable already.
     async fn of_files(disk: &Disk, data_dir: &Path, shard: u32, files: Vec<File>, bytes: u64, secret: u64) -> Journal {
         if let Err(error) = reserve(disk, data_dir, shard, bytes / 2).await {
             tracing::debug!("the journal has no reserve for a start on a full disk: {error}");
@@ -172,8 +172,8 @@ impl Journal {
     pub fn next_number(&self) -> u64 {
         self.next_number
     }
-    /// Entries with a lower number are never replayed, because their file was reused. This holds only while no entry
-    /// has failed.
+    /// Returns an entry number below which no entry can be replayed any more, because the file that held those entries
+    /// has been overwritten; 0 if that is not certain yet. The result is valid only while no entry's write has failed.
     pub fn overwritten_below(&self) -> u64 {
         let is_durable = self.next_number - self.halves[self.current].first_number > ENTRIES_IN_FLIGHT_MAX as u64;
         if is_durable { self.halves[1 - self.current].first_number } else { 0 }
@@ -243,7 +243,7 @@ async fn zeroed_file(disk: &Disk, drive: &DriveShare, path: &Path, bytes: u64) -
     file.allocate(0..bytes).await?;
     let write =
         |at| drive.claim(Lane::Transfer, ZEROS_BYTES as usize).run(write_zeros(&file, at..bytes.min(at + ZEROS_BYTES)));
-    // Several at once, because on a busy disk each write waits for a flush cycle.
+    // Several writes run at once, because on a busy disk each write waits behind a flush cycle.
     let writes = stream::iter((0..bytes).step_by(ZEROS_BYTES as usize)).map(write).buffer_unordered(8);
     writes.collect::<Vec<_>>().await.into_iter().collect::<Result<(), _>>()?;
     file.flush().await?;

@@ -74,7 +74,8 @@ struct Producer {
     last_written_order: u64,
 }
 
-/// A copy has the same [`Producer::bytes`], because the map may put it in the original's place at any time.
+/// A clone keeps the capacity of `batches`, and so has the same [`Producer::bytes`]. The memory budget relies on that,
+/// because the copy-on-write map may replace a producer by its clone at any time.
 impl Clone for Producer {
     fn clone(&self) -> Producer {
         let mut batches = SmallVec::with_capacity(self.batches.capacity());
@@ -183,7 +184,8 @@ impl Known {
         let before = self.producers.get(&id).map_or(0, Producer::bytes);
         let new = || Producer { is_partial: Some(id) <= self.evicted_id_max, ..Producer::new(epoch) };
         let producer = self.producers.get_or_insert_with(id, new);
-        (producer.last_written_ms, producer.last_written_order) = (self.clock.now_ms(), order);
+        producer.last_written_ms = self.clock.now_ms();
+        producer.last_written_order = order;
         (producer, before)
     }
 
@@ -199,22 +201,23 @@ impl Known {
         }
     }
 
-    /// Removes the producers for which `goes` is true, unless they have an open transaction.
-    fn forget(&mut self, goes: impl Fn(i64, &Producer) -> bool) -> Forgotten {
-        let mut forgotten = Forgotten::default();
+    /// Removes the producers for which `should_forget` is true, unless they have an open transaction.
+    fn forget(&mut self, should_forget: impl Fn(i64, &Producer) -> bool) -> ForgottenProducers {
+        let mut forgotten = ForgottenProducers::default();
         let note = |id, producer: Producer| {
             forgotten.count += 1;
             forgotten.bytes += producer.bytes();
             forgotten.id_max = forgotten.id_max.max(Some(id));
         };
-        self.producers.remove_if(|id, producer| goes(id, producer) && producer.open_since().is_none(), note);
+        self.producers.remove_if(|id, producer| should_forget(id, producer) && producer.open_since().is_none(), note);
         self.bytes -= forgotten.bytes;
         forgotten
     }
 }
 
+/// Totals of the producers that [`Known::forget`] has removed.
 #[derive(Default)]
-struct Forgotten {
+struct ForgottenProducers {
     count: u64,
     bytes: usize,
     id_max: Option<i64>,

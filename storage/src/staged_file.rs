@@ -11,7 +11,8 @@ use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 
 /// File name suffix for incomplete files, which are removed at startup.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
-/// Contents are copied and written in pieces of this size, so that a large file holds neither the core nor the disk.
+/// Contents are copied and written in pieces of this size, so that a large file does not block the core or the disk
+/// for long.
 const PIECE_BYTES: usize = 512 << 10;
 
 pub struct StagedFile {

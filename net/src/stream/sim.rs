@@ -138,7 +138,7 @@ impl SimNet {
         lock(&self.0).connection_count()
     }
 
-    /// Number of writes to all sockets. Each is a system call on a real one.
+    /// The number of writes to all simulated sockets so far. On a real socket, each write would be one system call.
     pub fn send_count(&self) -> u64 {
         lock(&self.0).send_count
     }

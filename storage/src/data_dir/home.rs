@@ -26,6 +26,7 @@ pub struct Home {
     path: PathBuf,
     /// The topic id to record when the directory is created; `None` if the directory already exists.
     awaits: Cell<Option<TopicId>>,
+    /// The drive whose budget limits background reads and writes in this directory.
     pub(crate) drive: DriveShare,
 }
 

@@ -16,7 +16,7 @@ use super::write_cache::WriteCache;
 /// Gets the flush's error number, if it fails.
 type Request = oneshot::Sender<Result<(), i32>>;
 
-/// The thread ends once this is dropped.
+/// A handle to the thread that flushes one device's cache for all shards. The thread ends once the handle is dropped.
 pub(super) struct Flusher {
     requests: mpsc::Sender<Request>,
     pub(super) cache: WriteCache,
@@ -33,7 +33,8 @@ impl Flusher {
         if let Some(flusher) = running.get(&device).and_then(Weak::upgrade) {
             return Ok(flusher);
         }
-        let ((sender, requests), flush) = (mpsc::channel(), prepare()?);
+        let (sender, requests) = mpsc::channel();
+        let flush = prepare()?;
         reactor::spawn_unpinned("flusher", move || serve(&requests, flush))?;
         let flusher = Arc::new(Flusher { requests: sender, cache: WriteCache::of(device) });
         running.insert(device, Arc::downgrade(&flusher));

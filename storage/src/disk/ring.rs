@@ -35,7 +35,7 @@ pub struct RingFile {
     file: DirectFile,
     path: PathBuf,
     fsync_covers: FsyncCovers,
-    /// Only for files that serve as a barrier.
+    /// The thread that flushes this file's device for all shards. Set only for files that serve as a flush barrier.
     flusher: OnceCell<Arc<Flusher>>,
 }
 

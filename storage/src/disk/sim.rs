@@ -41,7 +41,7 @@ pub struct SimDisk {
     mounted: Option<Rc<(PathBuf, SimDisk)>>,
 }
 
-/// The numbers of reads and writes of file data that a disk has been given.
+/// Counts the reads and writes of file data that were submitted to a simulated disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Transfers {
     pub reads: u64,

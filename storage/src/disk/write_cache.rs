@@ -20,7 +20,8 @@ pub(super) struct WriteCache {
     /// The open attribute `queue/write_cache`, if the device had no cache when it was opened.
     attribute: Option<File>,
     opened: Instant,
-    /// Until this time after `opened`, the device counts as having no cache. One shard's check serves all.
+    /// The device counts as having no write cache until this many nanoseconds after `opened`. All shards use this
+    /// value, so only one of them needs to read the attribute again.
     absent_until_ns: AtomicU64,
 }
 

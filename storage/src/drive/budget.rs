@@ -1,7 +1,8 @@
 //! Admits the background work of all shards to a drive, up to a limit of bytes in flight.
 //!
 //! *Invariants*: each lane admits its claims in order. Earlier lanes come first, but every lane can always use a quarter
-//! of the limit, so that none starves. The last claim may exceed a limit, so no claim is too large.
+//! of the limit, so that none starves. A claim is admitted while the bytes in flight are below the limit, even if it
+//! then exceeds the limit. So no claim is too large.
 //! *Not here*: the limit (`gauge`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,31 +10,33 @@ use std::task::{Poll, Waker};
 
 use model::ShardId;
 
-/// A lane can always use one of this many parts of the limit.
+/// Each lane can always have the limit divided by this number in flight, however busy the other lanes are.
 const ASSURED_PARTS: usize = 4;
 
 /// The kinds of background work, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// Write-backs, which free the journal.
+    /// Writes of journalled batches to their logs' own files, which let the journal reuse its space.
     WriteBack,
-    /// Reads for consumers, followers and uploads, and the zeros of a new journal.
+    /// Reads for consumers, followers and uploads, and the writes that fill a new journal with zeros.
     Transfer,
     /// Saves, compaction, scrubbing and repair.
     Upkeep,
 }
 
+/// Identifies a claim in the [`Budget`].
 #[derive(Clone, Copy)]
 pub(super) struct Ticket {
     lane: Lane,
     number: u64,
 }
 
-/// What background work has asked for during a period.
+/// How much of the budget background work has used since the gauge last adjusted the limit.
 #[derive(Default)]
 pub(super) struct Demand {
-    /// The most bytes in flight.
+    /// The most bytes of background work that were in flight at once.
     pub(super) peak_bytes: usize,
+    /// Whether any claim had to wait for the budget.
     pub(super) has_waited: bool,
 }
 
@@ -67,7 +70,7 @@ impl Budget {
         Ticket { lane, number: self.next_number }
     }
 
-    /// Admits the claims that fit, and returns the tasks that wait for them.
+    /// Admits the claims that fit, and returns the wakers of the tasks that wait for them.
     pub(super) fn admit(&mut self, limit_bytes: usize) -> Vec<Waker> {
         let mut total_bytes: usize = self.lanes.iter().map(|lane| lane.admitted_bytes).sum();
         let mut wakers = Vec::new();
@@ -100,7 +103,8 @@ impl Budget {
         lane.admitted_bytes -= lane.admitted.remove(&ticket.number).map_or(0, |entry| entry.bytes);
     }
 
-    /// Forgets a shard's claims, and counts none of its later ones. Returns the tasks that have waited.
+    /// Removes a stopped shard's claims. Its later claims are admitted at once, and take none of the budget. Returns
+    /// the wakers of the removed claims.
     pub(super) fn remove_shard(&mut self, shard: ShardId) -> Vec<Waker> {
         self.stopped_shards.insert(shard.0);
         let mut wakers = Vec::new();

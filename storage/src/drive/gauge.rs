@@ -1,4 +1,5 @@
-//! Learns from the times of operations how much a drive takes. Pure: callers pass the time in.
+//! Estimates from the latencies of reads and writes how much load a drive can take, and sets two limits from that. It
+//! reads no clock: callers pass the time in.
 //!
 //! *Why* the fastest operation of a period counts: a burst or a busy shard delays some operations, but only a queue that
 //! never empties delays all of them. So neither limit holds back a drive that keeps up.
@@ -17,12 +18,15 @@ use model::Monotonic;
 use super::OPERATION_BYTES;
 use super::budget::Demand;
 
+/// The limits are adjusted once in this time, from the operations that have completed in it.
 const PERIOD: Duration = Duration::from_millis(25);
-/// After this long without a cycle the drive has no producers, and the interval is forgotten.
+/// After this long without a flush cycle, the drive counts as having no producers, and flush cycles are no longer
+/// spaced.
 const PRODUCERS_RECENT: Duration = Duration::from_secs(1);
-/// Faster work had nothing to ask of the drive.
+/// Background work that ends faster than this has not reached the drive, so its time is ignored.
 const WORK_TIME_MIN: Duration = Duration::from_micros(10);
-/// A drive that never writes faster than this is taken to be overloaded.
+/// The upper bound for the estimated time of a small write on the idle drive. A drive that is always slower counts as
+/// overloaded.
 const IDLE_TIME_MAX: Duration = Duration::from_millis(5);
 
 /// How much background work may delay other operations, and the budget that it keeps whatever the delay.
@@ -31,33 +35,38 @@ struct Allowance {
     bytes_min: usize,
 }
 
-const BESIDE_PRODUCERS: Allowance = Allowance { delay: Duration::from_millis(4), bytes_min: 512 << 10 };
-const ALONE: Allowance = Allowance { delay: Duration::from_millis(50), bytes_min: 4 << 20 };
-/// An unused budget shrinks to this, because a drive that allows bursts may have earned it in one.
+const WITH_PRODUCERS: Allowance = Allowance { delay: Duration::from_millis(4), bytes_min: 512 << 10 };
+const WITHOUT_PRODUCERS: Allowance = Allowance { delay: Duration::from_millis(50), bytes_min: 4 << 20 };
+/// While no background work waits, its budget shrinks towards this size. A larger budget may date from a short burst,
+/// whose speed the drive cannot sustain.
 const UNUSED_BYTES: usize = 2 << 20;
 /// The budget is at least the flush cycles' bytes in flight, divided by this. So background work gets a quarter of a
 /// saturated drive.
 const PRODUCER_PARTS: usize = 3;
 
+/// A small flush cycle is late if its writes take this much longer than twice their time on the idle drive.
 pub(super) const CYCLE_DELAY_MAX: Duration = Duration::from_millis(1);
-/// Joining larger cycles would save no operations.
+/// A flush cycle up to this size is *small*. Only small cycles make the gauge space cycles out, because joining larger
+/// ones would save no operations.
 const SMALL_CYCLE_BYTES: usize = 128 << 10;
-/// Fewer small cycles in flight wait for other work, and not for each other.
+/// Flush cycles are spaced out only if more small ones than this (or than the number of shards) are in flight on
+/// average. If fewer are late, they wait for other work, and not for each other.
 const CROWD_CYCLES: usize = 8;
-/// The interval grows by at least this much, and a shorter one counts as none.
+/// The interval between flush cycles grows by at least this much. An interval that has shrunk below it becomes zero.
 const INTERVAL_STEP: Duration = Duration::from_micros(500);
-/// Each further shard adds this to the longest interval, so a drive always gets 250 cycles a second.
+/// The interval between flush cycles is at most this time for each shard after the first. So all shards together may
+/// always begin 250 cycles a second.
 const INTERVAL_PER_SHARD: Duration = Duration::from_millis(4);
 
 pub(super) struct Gauge {
     shards: usize,
     period: Period,
     last_cycle: Option<Monotonic>,
-    /// The time of a small write that waits for no other.
+    /// The estimated time of a small write while the drive is idle.
     idle_time: Duration,
-    /// The fastest small cycle of the last period that had one.
+    /// The time of the fastest small flush cycle in the last period that had one.
     earlier_cycle: Duration,
-    /// A moving mean of the bytes that cycles have in flight.
+    /// A moving mean of the bytes that flush cycles have in flight.
     producer_bytes: usize,
     budget_bytes: usize,
     cycle_interval: Duration,
@@ -69,8 +78,10 @@ struct Period {
     latest: Monotonic,
     fastest: Duration,
     fastest_small_cycle: Option<Duration>,
-    /// Divided by the period's length, these sums give the mean number of small cycles, and of all cycles' bytes, in flight.
+    /// The total time of the small flush cycles. Divided by the period's length, it is their mean number in flight.
     small_cycles_time: Duration,
+    /// The sum of bytes times seconds of all flush cycles. Divided by the period's length, it is their mean bytes in
+    /// flight.
     cycles_byte_seconds: f64,
 }
 
@@ -105,7 +116,7 @@ impl Gauge {
             idle_time: IDLE_TIME_MAX,
             earlier_cycle: Duration::ZERO,
             producer_bytes: 0,
-            budget_bytes: ALONE.bytes_min,
+            budget_bytes: WITHOUT_PRODUCERS.bytes_min,
             cycle_interval: Duration::ZERO,
         }
     }
@@ -115,7 +126,7 @@ impl Gauge {
         self.budget_bytes
     }
 
-    /// Each shard begins at most one flush cycle in this time.
+    /// The interval in which each shard may begin only one flush cycle. Zero means no limit.
     pub(super) fn cycle_interval(&self) -> Duration {
         self.cycle_interval
     }
@@ -152,7 +163,7 @@ impl Gauge {
         self.period.length() >= PERIOD
     }
 
-    /// Ends the period.
+    /// Sets both limits from the operations of the current period, and begins the next period.
     pub(super) fn adjust(&mut self, demand: Demand) {
         self.cycle_interval = self.next_interval();
         if let Some(fastest) = self.period.fastest_small_cycle {
@@ -167,7 +178,7 @@ impl Gauge {
     }
 
     fn next_budget(&self, demand: Demand) -> usize {
-        let allowance = if self.has_producers(self.period.latest) { BESIDE_PRODUCERS } else { ALONE };
+        let allowance = if self.has_producers(self.period.latest) { WITH_PRODUCERS } else { WITHOUT_PRODUCERS };
         let time_max = 2 * self.idle_time + allowance.delay;
         let bytes = self.budget_bytes;
         let next = if self.period.fastest > time_max {
@@ -187,7 +198,7 @@ impl Gauge {
         let is_crowded = self.period.small_cycles_time > self.period.length() * CROWD_CYCLES.min(self.shards) as u32;
         let is_late = |time: &Duration| is_crowded && *time > 2 * self.idle_time + CYCLE_DELAY_MAX;
         match self.period.fastest_small_cycle.filter(is_late) {
-            // The queue is shrinking already.
+            // Cycles are late, but faster than in the last period: the drive's queue is shrinking already.
             Some(fastest) if fastest < self.earlier_cycle * 15 / 16 => interval,
             Some(_) => (interval * 17 / 16 + INTERVAL_STEP).min(INTERVAL_PER_SHARD * (self.shards as u32 - 1)),
             None if interval < INTERVAL_STEP => Duration::ZERO,

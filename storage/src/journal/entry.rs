@@ -25,7 +25,7 @@ use crate::disk::{BLOCK_BYTES, IoBuffer};
 const MAGIC: &[u8; 8] = b"CHRTURN1";
 pub(super) const HEADER_BYTES: usize = 32;
 pub const SHARE_HEADER_BYTES: usize = 40;
-/// What the shares of an entry may take, with their headers.
+/// The most bytes that the logs' data in one entry may take, including the header before each log's data.
 pub const ENTRY_ROOM_BYTES: usize = ENTRY_BYTES_MAX - HEADER_BYTES;
 /// Entries above this size are padded to a multiple of it.
 const GRAIN_BYTES: usize = 64 << 10;
@@ -40,11 +40,13 @@ pub struct Entry {
     summed: usize,
 }
 
-/// The part of an entry that belongs to one segment.
+/// One share of a journal entry, as replay reads it: bytes to write at a position of one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Share {
+pub(super) struct SegmentWrite {
     pub(super) partition: PartitionId,
+    /// The base offset of the segment.
     pub(super) segment: i64,
+    /// Where the bytes belong in the segment's file.
     pub(super) position: u64,
     /// Where the bytes lie in the journal's file.
     pub(super) bytes: Range<usize>,
@@ -103,7 +105,8 @@ impl Entry {
         assert_eq!(self.length, end, "the pieces have another size");
         true
     }
-    /// Small pieces are summed later, many at a time.
+    /// Copies `piece` to the end of the entry. The checksum of a small piece is computed later, together with its
+    /// neighbours.
     fn append(&mut self, piece: &[u8]) {
         let (before, place) = self.buffer[..self.length + piece.len()].split_at_mut(self.length);
         self.length += piece.len();
@@ -133,7 +136,8 @@ impl Entry {
     }
 }
 
-/// Few sizes, because only a buffer of the same size can be reused.
+/// Allocates a buffer of at least `length` bytes. Sizes are powers of two, because a freed buffer is reused only for a
+/// request of the same size.
 fn buffer_for(length: usize) -> IoBuffer {
     IoBuffer::for_new_records(length.next_power_of_two().max(BLOCK_BYTES))
 }
@@ -173,13 +177,14 @@ pub(super) fn read_head(file: &[u8], at: usize, secret: u64) -> Option<EntryHead
 
 /// Parses the per-segment parts of the entry at `at..end`. Returns `None` if they do not fill the entry exactly, which
 /// never happens for an entry that the journal wrote.
-pub(super) fn read_shares(file: &[u8], at: usize, end: usize) -> Option<Vec<Share>> {
-    let (mut shares, mut at) = (Vec::new(), at + HEADER_BYTES);
+pub(super) fn read_shares(file: &[u8], at: usize, end: usize) -> Option<Vec<SegmentWrite>> {
+    let mut shares = Vec::new();
+    let mut at = at + HEADER_BYTES;
     while at < end {
         let topic_id = TopicId(Uuid::from_bytes(array(file, at)?));
         let partition = PartitionId { topic_id, partition: i32::from_be_bytes(array(file, at + 16)?) };
         let start = at + SHARE_HEADER_BYTES;
-        let share = Share {
+        let share = SegmentWrite {
             partition,
             segment: i64::from_be_bytes(array(file, at + 20)?),
             position: u64::from_be_bytes(array(file, at + 28)?),

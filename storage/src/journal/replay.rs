@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use model::PartitionId;
 
-use super::entry::{self, Share};
+use super::entry::{self, SegmentWrite};
 use super::{ENTRIES_IN_FLIGHT_MAX, ENTRY_BYTES_MAX, RESERVE_NAME, dir_of, spare};
 use crate::disk::{BLOCK_BYTES, DirEntry, Disk, DiskError, DiskErrorReason, IoBuffer, OpenMode};
 use crate::log::parse_segment_name;
@@ -70,7 +70,8 @@ pub async fn replay(
     homes: &BTreeMap<PartitionId, PathBuf>,
     checkpointed: impl Fn(&PartitionId) -> i64,
 ) -> Result<u64, ReplayError> {
-    let (dir, replayed) = (dir_of(data_dir), data_dir.join(REPLAYED_NAME));
+    let dir = dir_of(data_dir);
+    let replayed = data_dir.join(REPLAYED_NAME);
     for leftover in [&replayed, &data_dir.join(RESERVE_NAME)] {
         if disk.exists(leftover).await? {
             disk.remove_dir_all(leftover).await?;
@@ -97,7 +98,8 @@ pub async fn replay(
         disk.sync_dir(data_dir).await?;
         match spare::keep_replayed(disk, &replayed, &dir).await {
             Err(error) if !error.is_shortage() => return Err(error.into()),
-            // The spares must have left for good before they get entries, because the next start removes this directory.
+            // The moves of the spare files out of `replayed` must be durable before a journal writes to those files.
+            // Otherwise a crash could move them back, and the next start would delete them with this directory.
             Ok(()) | Err(_) => disk.sync_dir(&replayed).await?,
         }
         disk.remove_dir_all(&replayed).await?;
@@ -164,7 +166,7 @@ pub struct Contents {
     first_number: u64,
     last_number: u64,
     end: usize,
-    shares: Vec<Share>,
+    shares: Vec<SegmentWrite>,
     /// Sequence number and position of each valid entry after the consecutive run. Such entries may be new, or left
     /// over from an earlier use of the file.
     beyond: Vec<(u64, usize)>,

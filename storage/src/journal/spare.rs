@@ -1,4 +1,5 @@
-//! Keeps the files of journals from one run to the next, so that a start need not fill new ones with zeros.
+//! Keeps the files of journals from one run to the next, so that a start need not fill new ones with zeros. A file
+//! that is kept in this way is a *spare*.
 //!
 //! *Invariants*: a file becomes a spare only when none of its entries needs a replay, and no start reads a spare. A
 //! journal takes over spares under names with a new secret, which makes their old entries invalid. These names are
@@ -17,8 +18,9 @@ use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, OpenMode};
 const PREFIX: &str = "spare-";
 
 impl Journal {
-    /// Makes a journal of a shard's spare files. Removes them instead if their size is not among `sizes`, or if a copy
-    /// has left them with holes or shared blocks. `secret` is as for [`Journal::create`].
+    /// Makes a journal of the files that a shard has kept from its last run. Returns `None`, and removes the files, if
+    /// their size is not among `sizes`, or if copying the data directory has left them with holes or shared blocks.
+    /// `secret` is as for [`Journal::create`].
     pub async fn from_spares(
         disk: &Disk,
         data_dir: &Path,
@@ -52,8 +54,8 @@ impl Journal {
         Ok(Some(Journal::of_files(disk, data_dir, shard, files, bytes, secret).await))
     }
 
-    /// Leaves the files to the next run. The journal must be unused or cleared ([`Journal::clear`]): each file alone
-    /// then replays as empty, so a crash may undo either rename.
+    /// Renames the journal's files to spares, which the next run takes over. The journal must be unused or cleared
+    /// ([`Journal::clear`]). Each file alone then replays as empty, so it does no harm if a crash undoes a rename.
     pub async fn into_spares(self, disk: &Disk, data_dir: &Path) -> Result<(), DiskError> {
         for half in &self.halves {
             make_spare(disk, half.file.path(), &dir_of(data_dir)).await?;
@@ -62,7 +64,7 @@ impl Journal {
     }
 }
 
-/// The size of each file, if they can be the two files of a journal.
+/// Returns the common size of `files` if they can serve as a journal: there are two, and all their blocks are written.
 async fn usable_size(files: &[File]) -> Result<Option<u64>, DiskError> {
     let [first, second] = files else { return Ok(None) };
     let bytes = first.size().await?;
@@ -71,7 +73,7 @@ async fn usable_size(files: &[File]) -> Result<Option<u64>, DiskError> {
     Ok((fits && are_written && second.size().await? == bytes).then_some(bytes))
 }
 
-/// Makes spares in `dir` of the journals in `replayed`.
+/// Moves the journal files in the directory `replayed` to `dir`, as spares for new journals.
 pub(super) async fn keep_replayed(disk: &Disk, replayed: &Path, dir: &Path) -> Result<(), DiskError> {
     disk.create_dir_all(dir).await?;
     for entry in disk.list(replayed).await?.iter().filter(|entry| !entry.is_dir) {
@@ -80,7 +82,8 @@ pub(super) async fn keep_replayed(disk: &Disk, replayed: &Path, dir: &Path) -> R
     Ok(())
 }
 
-/// Removes the spares that none of this many shards will take, and all if the disk has become too full for them.
+/// Removes the spare journal files of shards numbered `shards` or higher, which no longer exist. Removes all spares if
+/// the disk has become too full for them.
 pub async fn prune_spares(disk: &Disk, data_dir: &Path, shards: usize) -> Result<(), DiskError> {
     let dir = dir_of(data_dir);
     if !disk.exists(&dir).await? {
@@ -89,30 +92,32 @@ pub async fn prune_spares(disk: &Disk, data_dir: &Path, shards: usize) -> Result
     let mut spares = disk.list(&dir).await?;
     spares.retain(|entry| !entry.is_dir && is_spare(&entry.name));
     let bytes: u64 = spares.iter().map(|entry| entry.bytes).sum();
-    // Twice what new journals may take, so that a little growth of the logs does not cost the spares.
+    // Spares may take twice as much space as new journals may, so that they are not removed as soon as the logs grow.
     let has_room = bytes / 2 <= disk.space(data_dir).await?.free_bytes / FREE_SPACE_PARTS;
-    spares.retain(|entry| owner_of(&entry.name).is_some_and(|(shard, _)| !has_room || shard as usize >= shards));
+    spares
+        .retain(|entry| shard_and_half_of(&entry.name).is_some_and(|(shard, _)| !has_room || shard as usize >= shards));
     for entry in &spares {
         disk.remove_if_there(&dir.join(&entry.name)).await?;
     }
     if spares.is_empty() { Ok(()) } else { disk.sync_dir(&dir).await }
 }
 
-/// Is this the name of a spare file, which has no records?
+/// Whether `name` is that of a spare journal file. Such a file has nothing to replay.
 pub fn is_spare(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
-/// Leaves the files of other tools alone.
+/// Renames the journal file at `path` to a spare in `dir`. Does nothing if its name is not that of a journal file.
 async fn make_spare(disk: &Disk, path: &Path, dir: &Path) -> Result<(), DiskError> {
-    match path.file_name().and_then(|name| owner_of(name.to_str()?)) {
+    match path.file_name().and_then(|name| shard_and_half_of(name.to_str()?)) {
         Some(owner) => disk.rename(path, &spare_path(dir, owner)).await,
         None => Ok(()),
     }
 }
 
-/// The shard and the half in the name of a journal's file, or of a spare.
-fn owner_of(name: &str) -> Option<(u32, u32)> {
+/// Parses the name of a journal file or a spare. Returns its shard, and which of the journal's two files it is (0 or
+/// 1).
+fn shard_and_half_of(name: &str) -> Option<(u32, u32)> {
     let mut numbers = name.trim_start_matches(PREFIX).split('-').map(|part| part.parse().ok());
     Some((numbers.next()??, numbers.next()?.filter(|half| *half < 2)?))
 }

@@ -19,7 +19,8 @@ pub const BYTES_MAX: usize = 64 << 20;
 const _: () = assert!(BYTES_MAX as u64 <= SMALL_FILE_BYTES_MAX);
 /// When the budget is used up, one in this many producers is forgotten.
 const FORGOTTEN_SHARE: usize = 8;
-/// Among more producers than this, a sample decides how long a producer must have been idle to be forgotten.
+/// An eviction ranks at most about this many producers. If there are more, it estimates from a sample how long a
+/// producer must have been idle to be evicted.
 const SAMPLE_MAX: usize = 4096;
 /// Minimum interval between warnings about evicted producers.
 const REPORT_INTERVAL_MS: u64 = 600_000;
@@ -120,7 +121,7 @@ impl Budget {
     fn forget_idlest(&self) -> u64 {
         let tables: Vec<Rc<RefCell<Known>>> = self.tables.borrow().values().filter_map(Weak::upgrade).collect();
         let producers: usize = tables.iter().map(|known| known.borrow().producers.len()).sum();
-        // A sample may consist of open transactions alone.
+        // If every sampled producer has an open transaction, and so cannot be evicted, all producers are ranked.
         let strides = [1 + producers / SAMPLE_MAX, 1];
         let Some(last) = strides.into_iter().find_map(|stride| last_to_forget(&tables, stride)) else { return 0 };
         let mut count = 0;
@@ -151,14 +152,16 @@ impl Budget {
     }
 }
 
-/// Producers are forgotten in this order. No two have the same rank.
+/// The order in which producers are evicted, lowest first: by idle time (longest first), then by the order of their
+/// last writes, the index of their table, and their id. No two producers have the same rank.
 type Rank = (Reverse<i64>, u64, usize, i64);
 
 fn rank(table: usize, clock: Clock, id: i64, producer: &Producer) -> Rank {
     (Reverse(producer.idle_ms(clock)), producer.last_written_order, table, id)
 }
 
-/// The rank that ends the idlest share of a sample, which has one in `stride` producers.
+/// Samples one in `stride` producers, and returns the rank up to which producers must be evicted so that one in
+/// `FORGOTTEN_SHARE` goes. `None`: the sample has no producer that can be evicted.
 fn last_to_forget(tables: &[Rc<RefCell<Known>>], stride: usize) -> Option<Rank> {
     let tables = Vec::from_iter(tables.iter().map(|known| known.borrow()));
     let all = tables.iter().enumerate().flat_map(|(table, known)| known.producers.iter().map(move |it| (table, it)));

@@ -9,10 +9,11 @@ use super::snapshot::PRODUCER_BYTES_MIN;
 use super::{Known, Producer, ProducerTable, SnapshotError, budget};
 use crate::disk::Disk;
 
-/// A snapshot up to this size takes a shard less time than a turn.
+/// The shard itself encodes or decodes a snapshot up to this size, because that is quick. A larger snapshot goes to
+/// another thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// The producers of a log at one moment.
+/// An unchanging copy of a log's producer table, which is cheap to take and can be sent to another thread.
 pub(crate) struct Frozen(Known);
 
 impl ProducerTable {
@@ -24,7 +25,7 @@ impl ProducerTable {
         self.len() * PRODUCER_BYTES_MIN
     }
 
-    /// As [`ProducerTable::from_bytes`].
+    /// Decodes a snapshot like [`ProducerTable::from_bytes`], but a large one on another thread.
     pub(crate) async fn decode(disk: &Disk, snapshot: Vec<u8>) -> Result<ProducerTable, SnapshotError> {
         let known = unblock_if_large(disk, snapshot.len(), move || Known::decode(&snapshot)).await?;
         Ok(ProducerTable::within(budget::of_this_thread(), known))
@@ -32,12 +33,13 @@ impl ProducerTable {
 }
 
 impl Frozen {
-    /// As [`ProducerTable::to_bytes`].
+    /// Encodes a snapshot like [`ProducerTable::to_bytes`], but a large one on another thread.
     pub(crate) async fn encode(self, disk: &Disk) -> Vec<u8> {
         unblock_if_large(disk, self.0.producers.len() * PRODUCER_BYTES_MIN, move || self.0.encode()).await
     }
 
-    /// The last offsets of each producer's remembered batches and last marker. Its state can be rebuilt from those.
+    /// The last offsets of each producer's remembered batches and of its last marker. Compaction keeps the headers of
+    /// these batches, because the producer's state can be rebuilt from them.
     pub(crate) fn last_offsets(&self) -> HashSet<i64> {
         let producers = &self.0.producers;
         let batches = producers.values().flat_map(|it| &it.batches).map(|batch| batch.last_offset);

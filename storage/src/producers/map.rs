@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 type Entries<V> = hashbrown::HashMap<i64, V, foldhash::fast::FixedState>;
 
-/// A chunk is halved at this size. Each half then just fills a hash map of 512 buckets.
+/// A chunk is split in two when it has this many entries. Each half then just fills a hash map of 512 buckets.
 const CHUNK_ENTRIES_MAX: usize = 896;
 /// A chunk is shrunk, or merged with its neighbour, when it has room for this many times its entries.
 const ROOM_MAX: usize = 4;
@@ -41,7 +41,7 @@ impl<V: Clone> ChunkedMap<V> {
         self.chunks.is_empty()
     }
 
-    /// In no particular order.
+    /// Iterates over the entries in no particular order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&i64, &V)> {
         self.chunks.iter().flat_map(|chunk| chunk.entries.iter())
     }
@@ -79,12 +79,12 @@ impl<V: Clone> ChunkedMap<V> {
         })
     }
 
-    /// Removes the entries for which `goes` is true, and passes their values to `on_removed`.
-    pub(super) fn remove_if(&mut self, goes: impl Fn(i64, &V) -> bool, mut on_removed: impl FnMut(i64, V)) {
+    /// Removes the entries for which `should_remove` is true, and passes their values to `on_removed`.
+    pub(super) fn remove_if(&mut self, should_remove: impl Fn(i64, &V) -> bool, mut on_removed: impl FnMut(i64, V)) {
         self.chunks.retain_mut(|chunk| {
-            if chunk.entries.iter().any(|(id, value)| goes(*id, value)) {
+            if chunk.entries.iter().any(|(id, value)| should_remove(*id, value)) {
                 let entries = Arc::make_mut(&mut chunk.entries);
-                entries.extract_if(|id, value| goes(*id, value)).for_each(|(id, value)| on_removed(id, value));
+                entries.extract_if(|id, value| should_remove(*id, value)).for_each(|(id, value)| on_removed(id, value));
                 if entries.capacity() > ROOM_MAX * entries.len() {
                     entries.shrink_to_fit();
                 }

@@ -20,12 +20,12 @@ use super::{PlainRead, PlainWrite, ReadHalf, ReadSide, WriteHalf, plain};
 /// Size of a receive. Most flights of a handshake fit.
 const RECEIVE_BYTES: usize = 8 << 10;
 
-/// A step of a handshake that is about to be computed.
+/// Describes the next computation of a TLS handshake, so that the caller of [`accept`] can decide when it may run.
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
-    /// Whether nothing has been sent to the peer yet.
+    /// Whether the step handles the client's first message: the server has sent nothing yet.
     pub is_hello: bool,
-    /// The memory for the peer's unprocessed messages.
+    /// The capacity of the buffer that holds the peer's unprocessed messages while the step waits.
     pub buffer_bytes: usize,
 }
 
@@ -70,7 +70,8 @@ pub async fn is_offered(read: &mut ReadHalf) -> io::Result<Option<bool>> {
 }
 
 /// Does the server's handshake. Also returns the client's certificate, if `config` has asked for one and verified it.
-/// Each step waits for `admit`, and keeps its result until the step is computed.
+/// Before each step is computed, the handshake awaits `admit`. It holds the value that `admit` returns, such as a
+/// permit, until the step is done.
 ///
 /// # Errors
 /// The socket's, or a [`HandshakeError`]; the connection is closed.
@@ -141,7 +142,7 @@ async fn complete<T>(
             return Err(HandshakeError::PlainText.into());
         }
         let admitted = admit(Step { is_hello, buffer_bytes: received.capacity() });
-        let _admitted = or(async { Ok(admitted.await) }, read_on(read, &mut received)).await?;
+        let _admitted = or(async { Ok(admitted.await) }, fail_when_closed(read, &mut received)).await?;
         let step = move || (session.process(&mut received, &mut BytesMut::new()), session);
         let outcome;
         (outcome, session) = rt.compute(urgency, step).await.ok_or(HandshakeError::Busy)?;
@@ -152,8 +153,9 @@ async fn complete<T>(
     }
 }
 
-/// Fills the buffer while a step waits. Fails if the peer gives up, so that no work is spent on it.
-async fn read_on<T>(read: &mut PlainRead, received: &mut BytesMut) -> io::Result<T> {
+/// Keeps reading into `received` while a step waits for admission, and never succeeds. Fails if the peer closes the
+/// connection, so that no computation is spent on an abandoned handshake.
+async fn fail_when_closed<T>(read: &mut PlainRead, received: &mut BytesMut) -> io::Result<T> {
     while received.len() < received.capacity() {
         if read.read_buf(received).await? == 0 {
             return Err(HandshakeError::Closed.into());

@@ -13,8 +13,9 @@ use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, Unbuffered
 
 /// The most input that rustls may leave unprocessed: a handshake message of 64 KiB, in records of a reasonable size.
 pub(super) const INPUT_BYTES_MAX: usize = 96 << 10;
-/// The same for a server after the handshake: its client has no message left that needs more than one record.
-const SERVED_INPUT_BYTES_MAX: usize = 20 << 10;
+/// The most input that a server may leave unprocessed after the handshake. From then on, each message of its client
+/// fits into one record.
+const ESTABLISHED_SERVER_INPUT_BYTES_MAX: usize = 20 << 10;
 /// Room for an alert, or for key updates, in front of records with data.
 pub(super) const CONTROL_BYTES_MAX: usize = 256;
 
@@ -110,7 +111,7 @@ impl Session {
 
     fn input_bytes_max(&self) -> usize {
         match &self.side {
-            Side::Server(connection) if !connection.is_handshaking() => SERVED_INPUT_BYTES_MAX,
+            Side::Server(connection) if !connection.is_handshaking() => ESTABLISHED_SERVER_INPUT_BYTES_MAX,
             Side::Server(_) | Side::Client(_) => INPUT_BYTES_MAX,
         }
     }

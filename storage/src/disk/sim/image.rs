@@ -229,7 +229,8 @@ impl SimInode {
     }
     /// Applies a device flush that was issued through another file, or a write with FUA, to `blocks`.
     /// A completed write becomes durable if its block is durably marked as written, lies within the durable size, and is
-    /// untouched by all earlier pending truncations. A write that overtook a truncation would be cut when that arrives.
+    /// untouched by all earlier pending truncations. If a write became durable ahead of such a truncation, the
+    /// truncation would later remove its data.
     pub(super) fn make_durable_in_place(&mut self, upto: Sequence, blocks: Range<u64>) {
         let durable = &mut self.durable;
         let mut cut_from = u64::MAX;
