@@ -5,10 +5,10 @@
 //! users: [`Subscriptions`], [`FullDiskRemedies`], and the tasks [`FailureReporter`] and [`BatchComparer`].
 //!
 //! *Who may borrow the table* with [`Replicas::table`], [`Replicas::table_mut`] and [`Replicas::update`]: the parts
-//! that drive replicas, which are `assign`, `lead`, `follow`, `logs` and `tiering`, because they change roles and logs,
-//! often many in one step; and `reads`, which serves fetches from leaders and followers alike. The coordinators and
-//! `queues` ask `Replicas` about one partition. `repair`, `scrub` and `housekeeping` ask `logs`. (Rust cannot limit a
-//! method to some sibling modules, so the compiler does not check this rule.)
+//! that drive replicas, which are `assign`, `lead`, `follow` and `logs`, because they change roles and logs, often many in
+//! one step; and `reads`, which serves fetches from leaders and followers alike. The coordinators, `queues` and `tiering`
+//! ask `Replicas` about single partitions. `repair`, `scrub` and `housekeeping` ask `logs`. (Rust cannot limit a method to
+//! some sibling modules, so the compiler does not check this rule.)
 //!
 //! *Invariants*: the table is borrowed briefly, and never across an await. Offsets are assigned only in `produce`. Only
 //! the crate `replication` decides when a record is acknowledged: every input to a leader goes through
@@ -39,7 +39,9 @@ mod watch;
 use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
+use ::metrics::PartitionMetrics;
 use mesh::message::FetchError;
 use metadata::controller::{LogEnd, ReplicaLog, TierCommit};
 use model::{IsrProposal, LeaderEpoch, PartitionId};
@@ -185,6 +187,10 @@ impl Replicas {
 
     pub(super) fn is_open(&self, id: PartitionId) -> bool {
         self.table().get(id).is_some()
+    }
+
+    pub(super) fn metrics_of(&self, id: PartitionId) -> Option<Arc<PartitionMetrics>> {
+        self.table().get(id).map(|replica| replica.metrics.clone())
     }
 
     /// Returns the replica for reading if this shard leads the partition and serves clients. Unlike [`Replicas::led`],

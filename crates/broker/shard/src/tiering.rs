@@ -150,7 +150,9 @@ impl Tiering {
             let delayed_ms = self.delayed_ms();
             for some in ids.chunks(CHECKS_AT_ONCE) {
                 stream::iter(some).for_each_concurrent(None, |id| self.check(*id, delayed_ms)).await;
-                stream::iter(some).for_each_concurrent(LOGS_MAINTAINED_AT_ONCE, |id| self.maintain(*id)).await;
+                stream::iter(some)
+                    .for_each_concurrent(LOGS_MAINTAINED_AT_ONCE, |id| self.logs.finish_chores(*id))
+                    .await;
                 self.cx.rt.yield_now().await;
             }
             // The task of the repairs publishes all lost offsets.
@@ -161,14 +163,6 @@ impl Tiering {
         }
     }
 
-    /// Runs a log's pending maintenance now. An idle log would otherwise keep its files until the next check of all
-    /// logs.
-    async fn maintain(&self, id: PartitionId) {
-        if self.replicas.table().get(id).is_some_and(|replica| replica.log.has_chores()) {
-            self.logs.maintain_at_once(id).await;
-        }
-    }
-
     async fn check(&self, id: PartitionId, delayed_ms: i64) {
         self.replicas.trim_to_tier(id);
         self.refresh_flaws(id);
@@ -176,7 +170,7 @@ impl Tiering {
         self.update_metrics(id, job.as_ref());
         let Some(job) = job else { return };
         if job.log.lacks_ages {
-            self.replicas.table_mut().get_mut(id).into_iter().for_each(|replica| replica.log.date_segments());
+            self.logs.date_segments(id);
         }
         job.update_without_store().await;
         self.lanes.queue(&job);
@@ -184,19 +178,19 @@ impl Tiering {
 
     fn refresh_flaws(&self, id: PartitionId) {
         let image = self.cx.view.borrow_image();
-        let table = &mut *self.replicas.table_mut();
-        if let (Some(topic), Some(tier), Some(leading)) = (image.topic(id.topic_id), image.tier(id), table.leading(id))
+        if let Some(topic) = image.topic(id.topic_id)
+            && let Some(tier) = image.tier(id)
+            && let Some(mut leader) = self.replicas.leader_tiering(id, None)
         {
             let accepted = loss::accepted(&topic.configs, id.partition).into_iter().collect();
-            leading.tiering.flaws.refresh(tier, accepted, self.cx.rt.now(), self.backoff(INTERVALS_UNTIL_RETRY_MAX));
+            leader.flaws.refresh(tier, accepted, self.cx.rt.now(), self.backoff(INTERVALS_UNTIL_RETRY_MAX));
         }
     }
 
     fn update_metrics(&self, id: PartitionId, job: Option<&Job<'_>>) {
         let error = job.and_then(Job::error);
-        let table = self.replicas.table();
-        let Some(replica) = table.get(id) else { return };
-        let metrics = &replica.metrics.tier;
+        let Some(partition) = self.replicas.metrics_of(id) else { return };
+        let metrics = &partition.tier;
         let now = self.cx.rt.now();
         metrics.size.set(job.and_then(|job| job.tier.stored.as_ref()).map_or(0, |it| it.bytes.cast_signed()));
         metrics.backlog.set(job.into_iter().flat_map(Job::backlog).map(|segment| segment.bytes.cast_signed()).sum());

@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use model::PartitionId;
+use model::{LeaderEpoch, PartitionId};
 use runtime::local::Pass;
 use storage::log::LogFiles;
 
@@ -82,6 +82,11 @@ impl Logs {
     /// The end offset of a log, or `None` if the log is not open.
     pub(crate) fn end_offset(&self, id: PartitionId) -> Option<i64> {
         self.replicas.table().get(id).map(|replica| replica.log.offsets().log_end_offset)
+    }
+
+    /// The leader epoch of the record at `offset`, or `None` if the log is not open or does not know it.
+    pub(crate) fn epoch_at(&self, id: PartitionId, offset: i64) -> Option<LeaderEpoch> {
+        self.replicas.table().get(id)?.log.epochs().epoch_at(offset)
     }
 
     /// The files that the scrubber checks from `offset` on, or `None` if there are none or the log cannot be read now.

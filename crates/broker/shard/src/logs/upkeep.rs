@@ -1,4 +1,4 @@
-//! The steps that housekeeping takes on open logs: for the journals, for retention and for compaction.
+//! The steps that housekeeping and tiering take on open logs: for the journals, for retention and for compaction.
 //!
 //! *Not here*: when these steps are due, and how a compaction is paced (`housekeeping`).
 
@@ -53,6 +53,28 @@ impl Logs {
             self.replicas.log_memory.count_tail(replica);
         }
         self.maintain_at_once(id).await;
+    }
+
+    /// Runs the maintenance of a log's closed segments now, if any may be due. An idle log would otherwise keep deleted
+    /// segments until the next check of all logs.
+    pub(crate) async fn finish_chores(self: &Rc<Self>, id: PartitionId) {
+        if self.replicas.table().get(id).is_some_and(|replica| replica.log.has_chores()) {
+            self.maintain_at_once(id).await;
+        }
+    }
+
+    /// Has a log's maintenance find out the ages of all its closed segments.
+    pub(crate) fn date_segments(&self, id: PartitionId) {
+        if let Some(replica) = self.replicas.table_mut().get_mut(id) {
+            replica.log.date_segments();
+        }
+    }
+
+    /// Adds records that retention has deleted from a tier to what [`Logs::take_deleted`] reports for the partition.
+    pub(crate) fn count_expired(&self, id: PartitionId, records: i64) {
+        if let Some(replica) = self.replicas.table_mut().get_mut(id) {
+            replica.log.count_expired(records);
+        }
     }
 
     /// Passes to `count` what each log has deleted since the last call, with the log's topic and the reason.

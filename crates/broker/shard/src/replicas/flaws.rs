@@ -55,10 +55,13 @@ impl Flaws {
             offsets.keep_within(tier.start_offset..tier.end_offset);
         }
         if self.accepted.as_ref() != Some(&accepted) || self.known.is_empty() {
-            (self.accepted, self.retries, self.retry_at) = (Some(accepted), 0, None);
+            self.accepted = Some(accepted);
+            self.retries = 0;
+            self.retry_at = None;
         } else if self.pending.is_empty() && *self.retry_at.get_or_insert(now.after(backoff.after(self.retries))) <= now
         {
-            (self.retries, self.retry_at) = (self.retries + 1, None);
+            self.retries += 1;
+            self.retry_at = None;
         } else {
             return;
         }

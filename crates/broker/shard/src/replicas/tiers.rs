@@ -4,7 +4,9 @@
 //! *Invariants*: a leader trims its log only to a local start that is committed.
 //! *Not here*: the store (`remote`), and what a leader wants to change (`tiering`).
 
+use std::cell::RefMut;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use metadata::controller::TierCommit;
@@ -18,10 +20,10 @@ use runtime::local;
 use storage::log::{Log, Obstacle};
 use tier::TierError;
 
-use super::{LocalReplica, Missing, Replicas, Role};
+use super::{LeaderTiering, LocalReplica, Missing, Replicas, Role};
 
 const COMMITS_PER_REQUEST: usize = 500;
-/// A commit is refused if another one of the same leader has come first.
+/// How often a change of a tier is tried. The controller refuses a commit if another one of the same leader has come first.
 const ATTEMPTS: usize = 5;
 const METADATA_WAIT: Duration = Duration::from_millis(500);
 
@@ -32,6 +34,7 @@ pub(crate) fn continues(log: &Log, tier: &Tier) -> bool {
         || offsets.log_end_offset >= tier.end_offset && !contradicts(log.epochs(), tier)
 }
 
+/// Whether the log has another leader epoch at the tier's last record than the tier.
 /// An unknown epoch proves nothing: after a crash, a log may begin with records again whose epochs it has trimmed.
 fn contradicts(epochs: &EpochCache, tier: &Tier) -> bool {
     tier.stored
@@ -61,7 +64,8 @@ impl LocalReplica {
     /// The first offset that is read from the log. The log may begin earlier, but a repair may have left out there what
     /// other replicas have dropped.
     pub(crate) fn local_start_offset(&self) -> i64 {
-        let (offsets, of_tier) = (self.role.offsets(), self.tier.as_ref().map_or(0, |tier| tier.local_start_offset));
+        let offsets = self.role.offsets();
+        let of_tier = self.tier.as_ref().map_or(0, |tier| tier.local_start_offset);
         of_tier.clamp(offsets.log_start().0, offsets.high_watermark().0)
     }
 
@@ -71,6 +75,11 @@ impl LocalReplica {
 
     pub(crate) fn tier_start(&self) -> Option<LogStartOffset> {
         self.tier.as_ref().filter(|tier| tier.stored.is_some()).map(|tier| LogStartOffset(tier.start_offset))
+    }
+
+    /// The tier, if it has uploads and this replica is the leader that serves clients.
+    pub(crate) fn served_tier(&self) -> Option<&Arc<Tier>> {
+        self.tier.as_ref().filter(|tier| tier.stored.is_some() && self.role.serves())
     }
 
     /// Drops the records below `offset` from a leader's log, and so from those of its followers.
@@ -108,8 +117,29 @@ impl Replicas {
 
     /// Has the leader examine an object that an error has shown to be missing or damaged. Returns whether that is news.
     pub(crate) fn on_tier_error(&self, id: PartitionId, error: &TierError) -> bool {
-        let table = &mut *self.table_mut();
-        error.flawed_offset().zip(table.leading(id)).is_some_and(|(offset, it)| it.tiering.flaws.suspect(offset))
+        error
+            .flawed_offset()
+            .zip(self.leader_tiering(id, None))
+            .is_some_and(|(offset, mut it)| it.flaws.suspect(offset))
+    }
+
+    /// What the partition's leader remembers between the steps of tiered storage. Returns `None` unless this shard leads
+    /// the partition, and does so in `leader_epoch` if that is given.
+    pub(crate) fn leader_tiering(
+        &self,
+        id: PartitionId,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Option<RefMut<'_, LeaderTiering>> {
+        let found = RefMut::filter_map(self.table_mut(), |table| {
+            let leading = table.leading(id)?;
+            leader_epoch.is_none_or(|epoch| epoch == leading.leader.leader_epoch()).then_some(&mut leading.tiering)
+        });
+        found.ok()
+    }
+
+    /// See [`LocalReplica::served_tier`].
+    pub(crate) fn served_tiers(&self) -> Vec<(PartitionId, Arc<Tier>)> {
+        self.table().iter().filter_map(|replica| Some((replica.id, replica.served_tier()?.clone()))).collect()
     }
 
     /// The partitions that are tiered, or still have a tier from the time when they were.
@@ -138,9 +168,15 @@ impl Replicas {
         self.table().iter().filter_map(of).collect()
     }
 
+    /// Trims a leader's log to the local start that its tier has committed.
     pub(crate) fn trim_to_tier(&self, id: PartitionId) {
         let is_due = |replica: &&LocalReplica| replica.local_start_offset() > replica.role.offsets().log_start().0;
         let Some(offset) = self.table().get(id).filter(is_due).map(LocalReplica::local_start_offset) else { return };
+        self.trim(id, offset);
+    }
+
+    /// See [`LocalReplica::trim`].
+    pub(crate) fn trim(&self, id: PartitionId, offset: i64) {
         self.update(|table, effects| table.get_mut(id).map(|replica| replica.trim(offset, effects)));
     }
 
@@ -171,7 +207,8 @@ impl Replicas {
                 Some(TierCommit { partition: id, leader_epoch, previous: current.number, tier })
             });
             let Some(commit) = commit else { break };
-            let (previous, (sender, answer)) = (commit.previous, local::oneshot());
+            let previous = commit.previous;
+            let (sender, answer) = local::oneshot();
             self.tier_commits.push((commit, sender));
             let is_accepted = answer.await.unwrap_or(false);
             let until = self.cx.rt.now().after(METADATA_WAIT);

@@ -26,9 +26,11 @@ impl Job<'_> {
     }
 
     pub(super) async fn evict(&self) -> Result<(), Failure> {
-        let (folder, stored) =
-            (self.remote.fresh_folder(self.id)?, self.tier.stored.as_ref().ok_or(Failure::Outdated)?);
-        let (mut unchecked, mut uploads, mut bytes) = (self.evictable(), 0, 0);
+        let folder = self.remote.fresh_folder(self.id)?;
+        let stored = self.tier.stored.as_ref().ok_or(Failure::Outdated)?;
+        let mut unchecked = self.evictable();
+        let mut uploads = 0;
+        let mut bytes = 0;
         while !unchecked.is_empty() && uploads < STEP_UPLOADS_MAX && bytes < STEP_BYTES {
             let check = async {
                 let upload = folder.upload_at(&stored.manifest, unchecked.start).await?;
@@ -40,8 +42,9 @@ impl Job<'_> {
                 // Commit what is checked. The next step reports the failure.
                 Err(_) => break,
             };
-            (unchecked.start, uploads, bytes) =
-                (upload.end_offset.min(unchecked.end), uploads + 1, bytes + upload.bytes);
+            unchecked.start = upload.end_offset.min(unchecked.end);
+            uploads += 1;
+            bytes += upload.bytes;
         }
         self.commit(|tier, replica| (!is_held(tier, replica)).then(|| self.evicted(tier.clone(), unchecked.start)))
             .await
@@ -60,7 +63,9 @@ impl Job<'_> {
     /// Commits what needs no store: retention that drops all uploads, the flaws, and an eviction that cannot wait.
     pub(super) async fn update_without_store(&self) {
         let Some((total, _)) = self.limits.filter(|_| !self.has_gap() || self.tier.stored.is_some()) else { return };
-        let (tiering, now, evictable) = (self.tiering, self.tiering.cx.rt.now(), self.evictable());
+        let tiering = self.tiering;
+        let now = self.tiering.cx.rt.now();
+        let evictable = self.evictable();
         let start_offset = retain::start_offset(&self.tier, &self.log, total);
         let mut local_start = if tiering.cx.config.injected.evict_unchecked { evictable.end } else { 0 };
         if !evictable.is_empty() && self.evict_below > evictable.start {

@@ -13,7 +13,8 @@ impl Job<'_> {
     /// Handles a log that begins beyond the tier's end. Either the log has deleted records while it was not tiered, or
     /// the metadata is older than the log.
     pub(super) async fn close_gap(&self) -> Result<(), Failure> {
-        let (tier, offset) = (&*self.tier, self.log_start_offset);
+        let tier = &*self.tier;
+        let offset = self.log_start_offset;
         let is_original = self.tiering.cx.image().history().lineage() == 0;
         let has_history = tier.start_offset < tier.local_start_offset;
         let next = match is_original && !has_history {
@@ -35,7 +36,8 @@ impl Job<'_> {
     /// Returns the tier of the oldest manifest that reaches the log. A newer manifest may belong to another cluster
     /// that has run beside this one.
     async fn find_newer(&self) -> Result<Option<Tier>, Failure> {
-        let (folder, offset) = (self.folder()?, self.log_start_offset);
+        let folder = self.folder()?;
+        let offset = self.log_start_offset;
         // Skip earlier manifests if the tier is empty: tiering may have been switched off, which deletes their uploads.
         let known = if self.tier.stored.is_some() { 0 } else { self.tier.number };
         let is_candidate =
@@ -47,7 +49,9 @@ impl Job<'_> {
         names.sort_by_key(|name| (Some(name.attempt.owner) != owner, *name));
         for name in names {
             let stored = folder.summarize(name).await?;
-            let (number, start_offset, end_offset) = (name.attempt.number, stored.start_offset, name.end_offset);
+            let number = name.attempt.number;
+            let start_offset = stored.start_offset;
+            let end_offset = name.end_offset;
             let tier = Tier {
                 number,
                 local_start_offset: offset,

@@ -92,9 +92,8 @@ pub(super) fn is_held(tier: &Tier, replica: &LocalReplica) -> bool {
 
 impl<'a> Job<'a> {
     pub(super) fn of(tiering: &'a Tiering, id: PartitionId, delayed_ms: i64) -> Option<Job<'a>> {
-        let table = tiering.replicas.table();
         let now_ms = tiering.now_ms();
-        let replica = table.get(id).filter(|replica| replica.role.serves())?;
+        let replica = &*tiering.replicas.serving(id)?;
         let config = tiering.cx.view.topic_config(id.topic_id)?;
         let offsets = replica.role.offsets();
         let limits = config.tiering.map(|it| {
@@ -131,9 +130,9 @@ impl<'a> Job<'a> {
 
     /// Lends what the leader remembers between steps. Fails once the job's leader epoch has ended.
     pub(super) fn state<T>(&self, with: impl FnOnce(&mut LeaderTiering) -> T) -> Result<T, Failure> {
-        let table = &mut *self.tiering.replicas.table_mut();
-        let leading = table.leading(self.id).filter(|it| it.leader.leader_epoch() == self.leader_epoch);
-        leading.map(|leading| with(&mut leading.tiering)).ok_or(Failure::Outdated)
+        let mut leader =
+            self.tiering.replicas.leader_tiering(self.id, Some(self.leader_epoch)).ok_or(Failure::Outdated)?;
+        Ok(with(&mut leader))
     }
 
     /// The closed segments that are yet to be uploaded.
@@ -304,8 +303,6 @@ impl<'a> Job<'a> {
 
     /// Counts the records that retention has deleted below `start_offset`, for the next summary in the broker's log.
     pub(super) fn log_deleted(&self, start_offset: i64) {
-        if let Some(replica) = self.tiering.replicas.table_mut().get_mut(self.id) {
-            replica.log.count_expired(start_offset - self.tier.start_offset);
-        }
+        self.tiering.logs.count_expired(self.id, start_offset - self.tier.start_offset);
     }
 }

@@ -68,7 +68,8 @@ impl Tiering {
 
     /// Runs each of the steps once, if it is due. Returns whether any has succeeded.
     async fn take_turn(&self, id: PartitionId, steps: &[TierStep]) -> bool {
-        let (mut has_succeeded, mut current) = (false, Job::of(self, id, self.delayed_ms()));
+        let mut has_succeeded = false;
+        let mut current = Job::of(self, id, self.delayed_ms());
         for step in steps {
             let Some(job) = current.take_if(|job| job.may_begin(*step)) else { continue };
             match job.run(*step).await {

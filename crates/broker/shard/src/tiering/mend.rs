@@ -30,8 +30,10 @@ struct Remains {
 impl Job<'_> {
     pub(super) async fn mend(&self) -> Result<(), Failure> {
         let (offset, (limits, _)) = self.suspect.zip(self.limits).ok_or(Failure::Outdated)?;
-        let (folder, owners) = (&self.remote.fresh_folder(self.id)?, &self.owners().await?);
-        let (image, later_bytes) = (&self.tiering.cx.image(), self.log.bytes_from(self.tier.end_offset));
+        let folder = &self.remote.fresh_folder(self.id)?;
+        let owners = &self.owners().await?;
+        let image = &self.tiering.cx.image();
+        let later_bytes = self.log.bytes_from(self.tier.end_offset);
         let relister = Relister { folder, tier: &self.tier, image, owners, limits, later_bytes };
         let Unfolded { manifest, relisted } = relister.unfold(offset).await?;
         match manifest.entries.iter().position(|entry| entry.offsets().contains(&offset)) {
@@ -58,7 +60,8 @@ impl Job<'_> {
     /// One entry for each local segment in a hole, and one for the offsets before them.
     fn placeholders(&self, attempt: Attempt, hole: Range<i64>, (earlier, later): (&[Entry], &[Entry])) -> Vec<Entry> {
         let earlier_epoch = earlier.last().map_or(0, |entry| entry.last_epoch);
-        let (stored, local_start) = (self.tier.stored.clone().unwrap_or_default(), self.local_start_offset());
+        let stored = self.tier.stored.clone().unwrap_or_default();
+        let local_start = self.local_start_offset();
         let ends = [local_start].into_iter().chain(self.log.closed.iter().map(|segment| segment.offsets.end));
         let mut bounds = Vec::from_iter(ends.filter(|end| hole.contains(end)).chain([hole.start, hole.end]));
         bounds.sort_unstable();
@@ -113,7 +116,8 @@ impl Job<'_> {
             if offsets.end > self.last_stable_offset {
                 return Err(Failure::Outdated);
             }
-            let (attempt, earlier) = (self.attempt().await?, &manifest.entries[..index]);
+            let attempt = self.attempt().await?;
+            let earlier = &manifest.entries[..index];
             let block_at = async |offset| self.best_block(&upload, (&places, &flawed), offset).await;
             let written =
                 self.write_upload((TierStep::Mend, attempt), earlier, (offsets.clone(), upload.newest_ms), &block_at);
@@ -133,7 +137,9 @@ impl Job<'_> {
         upload: &Entry,
         offsets: Range<i64>,
     ) -> Result<Remains, TierError> {
-        let (folder, source, mut places) = (relister.folder, relister.source_for(upload).await?, Vec::new());
+        let folder = relister.folder;
+        let source = relister.source_for(upload).await?;
+        let mut places = Vec::new();
         if let Some(name) = &source {
             places = folder.blocks(name, offsets.clone()).await?;
         } else if offsets.start < self.local_start_offset() {
@@ -158,7 +164,8 @@ impl Job<'_> {
 
     /// The replacement's block at `offset`: from the log, from the store, or without records.
     async fn best_block(&self, upload: &Entry, old: (&[Place], &Offsets), offset: i64) -> Result<NewBlock, Failure> {
-        let ((places, flawed), local_start) = (old, self.local_start_offset());
+        let (places, flawed) = old;
+        let local_start = self.local_start_offset();
         if offset >= local_start {
             return self.read_block(offset..upload.end_offset).await;
         }
@@ -170,19 +177,21 @@ impl Job<'_> {
             return Ok(NewBlock::gap(offset..end, self.epoch_at(end).map_or(last_epoch, |next| next.min(last_epoch))));
         }
         let pieces = read_patiently(&self.folder()?, place.ok_or(Failure::Outdated)?).await?.into_pieces();
-        let (batch_bytes, max_timestamp) = (entry.bytes as usize, entry.max_timestamp);
+        let batch_bytes = entry.bytes as usize;
+        let max_timestamp = entry.max_timestamp;
         Ok(NewBlock { pieces, offsets: entry.offsets(), batch_bytes, max_timestamp, last_epoch })
     }
 
     fn epoch_at(&self, offset: i64) -> Option<LeaderEpoch> {
-        self.tiering.replicas.table().get(self.id)?.log.epochs().epoch_at(offset)
+        self.tiering.logs.epoch_at(self.id, offset)
     }
 
     /// Those of `flawed` that cannot be mended. Tells the operator of new ones.
     fn lost_among(&self, flawed: &Offsets) -> Result<Offsets, Failure> {
         let lost = self.state(|it| it.flaws.beyond_repair(flawed, self.local_start_offset()))?;
         if self.state(|it| lost.iter().any(|range| !it.flaws.lost().contains(range.start)))? {
-            let (name, folder) = (self.tiering.cx.name_of(self.id), self.remote.topic_folder(self.id).0);
+            let name = self.tiering.cx.name_of(self.id);
+            let folder = self.remote.topic_folder(self.id).0;
             let offsets = Vec::from_iter(lost.iter().take(100).map(|range| show_offsets(&range))).join(",");
             tracing::error!(
                 "{name}: the offsets {offsets} are lost: their objects in {folder}/{} are missing or damaged, and no \

@@ -8,15 +8,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::image::Tier;
 use model::{Monotonic, PartitionId};
 use tier::{Name, Place, TierError};
 
 use super::Tiering;
-use crate::replicas::LocalReplica;
 
 /// The least that a check is charged, because a store bills requests too.
 const CHECK_BYTES_MIN: usize = 512 << 10;
@@ -49,7 +46,8 @@ impl Tiering {
     }
 
     async fn scrub(self: Rc<Self>, depth: Depth, bytes_per_second: f64) {
-        let (rt, mut passes) = (&self.cx.rt, BTreeMap::new());
+        let rt = &self.cx.rt;
+        let mut passes = BTreeMap::new();
         while !self.cx.is_stopping() {
             self.plan_passes(&mut passes, depth);
             if passes.values().all(|pass| pass.left.is_empty()) {
@@ -66,15 +64,17 @@ impl Tiering {
     }
 
     fn plan_passes(&self, passes: &mut BTreeMap<PartitionId, Pass>, depth: Depth) {
-        let (table, image, now) = (self.replicas.table(), self.cx.image(), self.cx.rt.now());
+        let image = self.cx.image();
+        let now = self.cx.rt.now();
         let period = Duration::from_millis(self.delay_ms().unsigned_abs());
-        passes.retain(|id, _| table.get(*id).and_then(led_tier).is_some());
-        for (id, tier) in table.iter().filter_map(|replica| Some((replica.id, led_tier(replica)?))) {
-            let (start, end) = (tier.start_offset, tier.end_offset);
+        passes.retain(|id, _| self.replicas.serving(*id).is_some_and(|replica| replica.served_tier().is_some()));
+        for (id, tier) in self.replicas.served_tiers() {
+            let start = tier.start_offset;
+            let end = tier.end_offset;
             let pass = passes.entry(id).or_insert_with(|| {
                 // A restore has checked only the newest uploads.
                 let is_inherited =
-                    Name::of(tier).is_some_and(|it| it.attempt.owner != tier::owner(&image, id.topic_id));
+                    Name::of(&tier).is_some_and(|it| it.attempt.owner != tier::owner(&image, id.topic_id));
                 let left = Vec::from_iter((is_inherited && depth == Depth::Objects).then_some(start..end));
                 Pass { left, since: now, is_first: true, has_failed: false }
             });
@@ -90,15 +90,17 @@ impl Tiering {
     async fn advance(&self, id: PartitionId, pass: &mut Pass, depth: Depth) -> Option<usize> {
         let remote = &self.replicas.remote;
         self.access.may_use().await.ok()?;
-        let (tier, metrics) =
-            self.replicas.table().get(id).and_then(|it| Some((led_tier(it)?.clone(), it.metrics.clone())))?;
+        let tier = self.replicas.serving(id)?.served_tier()?.clone();
+        let metrics = self.replicas.metrics_of(id)?;
         pass.left.retain_mut(|left| {
             *left = left.start.max(tier.start_offset)..left.end.min(tier.end_offset);
             !left.is_empty()
         });
-        let (left, mut bytes) = (pass.left.last_mut()?, 0);
+        let left = pass.left.last_mut()?;
+        let mut bytes = 0;
         // Without its list, nothing says where an upload begins. The next pass begins elsewhere.
-        let (manifest, mut checked_from) = (&tier.stored.as_ref()?.manifest, left.start);
+        let manifest = &tier.stored.as_ref()?.manifest;
+        let mut checked_from = left.start;
         let check = async {
             let folder = remote.fresh_folder(id)?;
             let upload = folder.upload_at(manifest, left.end - 1).await?;
@@ -111,7 +113,8 @@ impl Tiering {
             }
             let places = folder.blocks(&upload.name, left.clone()).await?;
             let Some(run) = self.runs(&places).last() else { return Ok(()) };
-            (checked_from, bytes) = (run[0].entry.start_offset, run.iter().map(Place::bytes).sum());
+            checked_from = run[0].entry.start_offset;
+            bytes = run.iter().map(Place::bytes).sum();
             self.check_blocks(&folder, run).await
         };
         if let Err(error) = check.await {
@@ -123,12 +126,9 @@ impl Tiering {
                 return None;
             }
         }
-        (left.end, pass.has_failed) = (checked_from, false);
+        left.end = checked_from;
+        pass.has_failed = false;
         pass.left.retain(|left| !left.is_empty());
         Some(bytes)
     }
-}
-
-fn led_tier(replica: &LocalReplica) -> Option<&Arc<Tier>> {
-    replica.tier.as_ref().filter(|tier| tier.stored.is_some() && replica.role.serves())
 }

@@ -52,10 +52,7 @@ impl Job<'_> {
                 Err(_) => break,
             }
             if self.tiering.cx.config.injected.evict_before_commit {
-                let end_offset = segment.offsets.end;
-                self.tiering
-                    .replicas
-                    .update(|table, effects| table.get_mut(self.id).map(|it| it.trim(end_offset, effects)));
+                self.tiering.replicas.trim(self.id, segment.offsets.end);
             }
             bytes += segment.bytes;
             if bytes >= STEP_BYTES {

@@ -54,7 +54,8 @@ impl Tiering {
 
     async fn check_run(&self, folder: &Folder, run: &[Place]) -> Result<Vec<(Range<i64>, TierError)>, TierError> {
         let _memory = self.replicas.remote.upload_memory.acquire(run.iter().map(Place::bytes).sum()).await;
-        let (mut blocks, mut flawed) = (intact(folder.read_blocks(run).await)?.into_iter().flatten(), Vec::new());
+        let mut blocks = intact(folder.read_blocks(run).await)?.into_iter().flatten();
+        let mut flawed = Vec::new();
         for place in run {
             if blocks.next().is_none_or(|block| block.is_err()) {
                 match read_patiently(folder, place).await {
