@@ -14,7 +14,9 @@ pub(crate) struct Figures(Value);
 impl Figures {
     /// The figures that the client has measured.
     pub(crate) fn turn(&self) -> Turn {
-        [RATE, MB_PER_S, P50, P99, BATCH].into_iter().fold(Turn::default(), |turn, it| turn.with(it, self.maybe(it.0)))
+        [RATE, MB_PER_S, P50, P99, BATCH]
+            .into_iter()
+            .fold(Turn::default(), |turn, it| turn.with(it, self.maybe(it.key)))
     }
 
     /// Returns the named number, or an error if the output lacks it.

@@ -1,30 +1,39 @@
-//! Shows the stored results: the tables of the manual, and the README's headline.
+//! Shows the stored results: the tables of the manual, and the README's chart.
 //!
-//! Invariants: only text between the markers changes, and it depends on nothing but the table and the stored results.
-//!   No stored row is left out, and the losses of named loads are marked.
+//! Invariants: in a page, only the text between the markers changes. That text and the chart depend on nothing but the
+//!   table of measurements and the stored results. No stored row is left out, and the losses of named loads are marked.
+
+mod batches;
+mod chart;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use anyhow::{Context, Result};
+use batches::BatchRemark;
+pub(crate) use chart::CHART;
+use chart::Chart;
 use project::workspace;
 
 use crate::shapes::{SHAPES, Shape};
 use crate::statistics::Spread;
-use crate::stored::{self, Origin, Stored};
+use crate::stored::{self, Origin, StoredRow};
 use crate::table::{self, MEASURING, Method, PERFORMANCE, Row, Section};
 use crate::turns::{BATCH, CPU, Figure, MB_PER_S, P50, P99, RATE, SLEEPS, Side, Turns, WRITTEN};
 
 const BEGIN: &str = "<!-- written by cargo xtask measure -->\n";
 const END: &str = "<!-- end -->\n";
 
-/// The columns of a named load. A client's batches depend on the broker's speed, so their ratio explains the others.
-const OWN: [Figure; 8] = [MB_PER_S, RATE, P50, P99, CPU, WRITTEN, SLEEPS, BATCH];
-const RATIOS: [(&str, Side, Figure, Loss); 9] = [
+/// The columns of the table that has Chronik's own figures under the named loads.
+const OWN_COLUMNS: [Figure; 8] = [MB_PER_S, RATE, P50, P99, CPU, WRITTEN, SLEEPS, BATCH];
+/// The columns of the table of ratios. Each has its heading, the side that Chronik's figure is divided by, the figure,
+/// and the rule for a loss.
+const RATIO_COLUMNS: [(&str, Side, Figure, Loss); 10] = [
     ("rate over Kafka", Side::Kafka, MB_PER_S, Loss::BelowOne),
     ("rate over flushing Kafka", Side::KafkaFlush, MB_PER_S, Loss::BelowOne),
     ("p99 over Kafka", Side::Kafka, P99, Loss::AboveOne),
     ("CPU over Kafka", Side::Kafka, CPU, Loss::AboveOne),
+    ("bytes written over Kafka", Side::Kafka, WRITTEN, Loss::AboveOne),
     ("batch over Kafka", Side::Kafka, BATCH, Loss::Never),
     ("CPU over the floor", Side::Floor, CPU, Loss::Never),
     ("p99 over the floor", Side::Floor, P99, Loss::Never),
@@ -32,7 +41,7 @@ const RATIOS: [(&str, Side, Figure, Loss); 9] = [
     ("CPU over the baseline", Side::Baseline, CPU, Loss::Never),
 ];
 
-/// When a ratio is marked as a loss.
+/// The values for which a ratio is printed in bold, as a loss against Kafka.
 enum Loss {
     BelowOne,
     AboveOne,
@@ -42,6 +51,7 @@ enum Loss {
 /// The heading and the text of each cell in a line of a table.
 type Line = Vec<(&'static str, String)>;
 
+/// Rewrites the chart, and the generated part of each page.
 pub(crate) fn write() -> Result<()> {
     files()?.into_iter().try_for_each(|(path, text)| fs::write(workspace::root().join(path), text).context(path))
 }
@@ -49,64 +59,91 @@ pub(crate) fn write() -> Result<()> {
 /// The path and the whole text of each file that shows results.
 fn files() -> Result<Vec<(&'static str, String)>> {
     let all = stored::all()?;
+    let sections = table::sections();
     let file = |(path, text): (&'static str, String)| {
-        Ok((path, between_markers(&workspace::read(path)?, &text).with_context(|| format!("{path} has no markers"))?))
+        Ok((
+            path,
+            replace_generated_part(&workspace::read(path)?, &text).with_context(|| format!("{path} has no markers"))?,
+        ))
     };
     let is_shown = |shape: &&Shape| {
-        table::sections()
+        sections
             .iter()
             .flat_map(|section| measured(section, &all))
             .any(|(row, _)| matches!(row.method, Method::Load(load) if load.name == shape.name))
     };
-    let loads = markdown(SHAPES.iter().filter(is_shown).map(describe));
+    let loads = markdown(SHAPES.iter().filter(is_shown).map(describe_load));
     let performance = format!("{}### The loads\n\n{loads}", page(PERFORMANCE, &all));
-    [("README.md", headline(&all)), (PERFORMANCE, performance), (MEASURING, page(MEASURING, &all))]
+    let chart = Chart::of(&sections, &all);
+    [("README.md", chart.markdown()), (PERFORMANCE, performance), (MEASURING, page(MEASURING, &all))]
         .into_iter()
         .map(file)
+        .chain([Ok((CHART, chart.svg()))])
         .collect()
 }
 
-fn between_markers(page: &str, text: &str) -> Option<String> {
+/// Returns `page` with `text` in place of its generated part, or `None` if the page lacks a marker.
+fn replace_generated_part(page: &str, text: &str) -> Option<String> {
     let (before, rest) = page.split_once(BEGIN)?;
     Some(format!("{before}{BEGIN}{text}{END}{}", rest.split_once(END)?.1))
 }
 
 /// The rows of a section that have a stored result.
-fn measured<'a>(section: &'a Section, all: &'a [Stored]) -> Vec<(&'a Row, &'a Stored)> {
+fn measured<'a>(section: &'a Section, all: &'a [StoredRow]) -> Vec<(&'a Row, &'a StoredRow)> {
     section.rows.iter().filter_map(|row| Some((row, all.iter().find(|stored| stored.row == row.name)?))).collect()
 }
 
-fn page(path: &str, all: &[Stored]) -> String {
-    let mut text = String::new();
-    for section in table::sections().iter().filter(|section| section.page == Some(path)) {
-        let rows = measured(section, all);
-        if rows.is_empty() {
-            continue;
-        }
-        let tables = tables(&Vec::from_iter(rows.iter().map(|(row, stored)| (*row, &stored.turns))));
-        text +=
-            &format!("### {}\n\n{tables}`cargo xtask measure {}` measures these rows.\n", section.title, section.name);
-        let mut origins = BTreeMap::<String, Vec<&str>>::new();
-        rows.iter().for_each(|(row, stored)| origins.entry(origin(&stored.origin)).or_default().push(short_name(row)));
-        for (origin, names) in &origins {
-            let which = if origins.len() > 1 { format!(" of `{}`", names.join("`, `")) } else { String::new() };
-            text += &format!("The figures{which} come from {origin}\n");
-        }
-        text.push('\n');
-    }
-    text
+/// The generated text of the page at `path`: all sections that the page shows.
+fn page(path: &str, all: &[StoredRow]) -> String {
+    let sections = table::sections();
+    sections.iter().filter(|section| section.page == Some(path)).map(|section| section_text(section, all)).collect()
 }
 
+/// A section's heading and tables, the command that measures it, and where its figures come from.
+fn section_text(section: &Section, all: &[StoredRow]) -> String {
+    let mut text = format!("### {}\n\n", section.title);
+    if !section.introduction.is_empty() {
+        text += &format!("{}\n\n", section.introduction);
+    }
+    let command = format!("`cargo xtask measure {}`", section.name);
+    let rows = measured(section, all);
+    if rows.is_empty() {
+        return format!("{text}This section is not measured yet. {command} measures it.\n\n");
+    }
+    text += &tables(&Vec::from_iter(rows.iter().map(|(row, stored)| (*row, &stored.turns))));
+    text += &format!("{command} measures these rows.\n");
+    let is_unmeasured = |row: &&Row| all.iter().all(|stored| stored.row != row.name);
+    let unmeasured = Vec::from_iter(section.rows.iter().filter(is_unmeasured).map(short_name));
+    if !unmeasured.is_empty() {
+        text += &format!("Not measured yet: `{}`.\n", unmeasured.join("`, `"));
+    }
+    let mut origins = BTreeMap::<String, Vec<&str>>::new();
+    for (row, stored) in &rows {
+        origins.entry(describe_origin(&stored.origin)).or_default().push(short_name(row));
+    }
+    for (origin, names) in &origins {
+        let which = if origins.len() > 1 { format!(" of `{}`", names.join("`, `")) } else { String::new() };
+        text += &format!("The figures{which} come from {origin}\n");
+    }
+    text + "\n"
+}
+
+/// The row's name without its section.
 fn short_name(row: &Row) -> &str {
     row.name.rsplit('/').next().unwrap_or_default()
 }
 
-/// Named loads get a table of Chronik's figures and one of ratios. Other rows get a line for each of their figures.
+/// Returns the results as Markdown. Named loads get a table of Chronik's figures and a table of ratios. Other rows get
+/// a line for each of their figures. Footnotes about the clients' batches follow the tables.
 pub(crate) fn tables(rows: &[(&Row, &Turns)]) -> String {
     let mut own = Vec::new();
     let mut ratios = Vec::new();
     let mut others = Vec::new();
+    let mut remarks = Vec::new();
     for (row, turns) in rows {
+        for side in [Side::Kafka, Side::KafkaFlush] {
+            remarks.extend(BatchRemark::of(row, turns, side).map(|remark| (short_name(row).to_owned(), remark)));
+        }
         let name = match turns.failed() {
             0 => short_name(row).to_owned(),
             failed => format!("{} (failed turns: {failed})", short_name(row)),
@@ -115,35 +152,40 @@ pub(crate) fn tables(rows: &[(&Row, &Turns)]) -> String {
             others.extend(figure_lines(name, row, turns));
             continue;
         };
-        let medians = OWN.map(|figure| (figure.1, turns.median(Side::Chronik, figure).map(number).unwrap_or_default()));
-        own.push([&[("load", name.clone())][..], &medians].concat());
-        let cells = RATIOS.map(|(heading, side, figure, loss)| {
-            let ratio = turns.ratio(side, figure).filter(|_| figure.0 != MB_PER_S.0 || shape.rates.is_none());
+        let medians = OWN_COLUMNS
+            .map(|figure| (figure.heading, turns.median(Side::Chronik, figure).map(number).unwrap_or_default()));
+        // The floor reports latencies only for a load with a fixed rate.
+        let floor_p99 = turns.median(Side::Floor, P99).map(number).unwrap_or_default();
+        own.push([&[("load", name.clone())][..], &medians, &[("the floor's p99, ms", floor_p99)]].concat());
+        let cells = RATIO_COLUMNS.map(|(heading, side, figure, loss)| {
+            let ratio = turns.ratio(side, figure).filter(|_| figure.key != MB_PER_S.key || shape.rates.is_none());
             let is_loss = |ratio: Spread| match loss {
                 Loss::BelowOne => ratio.median < 1.0,
                 Loss::AboveOne => ratio.median > 1.0,
                 Loss::Never => false,
             };
-            (heading, ratio.map(|ratio| bold_if(is_loss(ratio), spread(ratio))).unwrap_or_default())
+            let sign = if figure.key == BATCH.key { String::new() } else { batches::sign(row, turns, side) };
+            (heading, ratio.map(|ratio| bold_if(is_loss(ratio), spread(ratio)) + &sign).unwrap_or_default())
         });
         ratios.push([&[("load", name)][..], &cells].concat());
     }
-    [own, ratios, others].map(markdown).concat()
+    [own, ratios, others].map(markdown).concat() + &batches::footnotes(remarks)
 }
 
-/// Only the first line names the row.
+/// Returns a table line for each figure of a row. Only the first line has the row's name and description.
 fn figure_lines(mut name: String, row: &Row, turns: &Turns) -> Vec<Line> {
     let keys = BTreeSet::from_iter(turns.0.values().flatten().flat_map(|turn| turn.0.keys()));
-    let unnamed = keys.into_iter().filter(|_| row.shown.is_empty()).map(|key| Figure(key, key));
+    let unnamed = keys.into_iter().filter(|_| row.shown.is_empty()).map(|key| Figure::new(key, key));
     let mut about = row.about.to_owned();
+    let sign = batches::sign(row, turns, Side::Kafka);
     let line = |figure: Figure| {
         vec![
             ("row", std::mem::take(&mut name)),
             ("what", std::mem::take(&mut about)),
-            ("figure", figure.1.to_owned()),
+            ("figure", figure.heading.to_owned()),
             ("Chronik", turns.spread(Side::Chronik, figure).map_or("missing".to_owned(), spread)),
             ("Kafka", turns.median(Side::Kafka, figure).map(number).unwrap_or_default()),
-            ("over Kafka", turns.ratio(Side::Kafka, figure).map(spread).unwrap_or_default()),
+            ("over Kafka", turns.ratio(Side::Kafka, figure).map(|ratio| spread(ratio) + &sign).unwrap_or_default()),
             ("over the baseline", turns.ratio(Side::Baseline, figure).map(spread).unwrap_or_default()),
         ]
     };
@@ -154,7 +196,7 @@ fn bold_if(is_bold: bool, text: String) -> String {
     if is_bold { format!("**{text}**") } else { text }
 }
 
-/// A table and an empty line. Columns without any text are left out.
+/// Returns a Markdown table, followed by an empty line. Columns without any text are left out.
 fn markdown(lines: impl IntoIterator<Item = Line>) -> String {
     let lines = Vec::from_iter(lines);
     let is_used = |column: &usize| lines.iter().any(|line| !line[*column].1.is_empty());
@@ -168,13 +210,14 @@ fn markdown(lines: impl IntoIterator<Item = Line>) -> String {
     format!("{head}{}|\n{body}\n", "|---".repeat(used.len()))
 }
 
-fn origin(Origin { commit, cpu, cores, memory_gib, kernel, storage, note, .. }: &Origin) -> String {
+/// Describes where a result comes from, as the end of a sentence that begins with "The figures come from".
+fn describe_origin(Origin { commit, cpu, cores, memory_gib, kernel, storage, note, .. }: &Origin) -> String {
     let linux = Vec::from_iter(kernel.split(['.', '-']).take(2)).join(".");
     let machine = format!("{cores} cores ({cpu}), {memory_gib} GiB of memory, Linux {linux}, and {storage}");
     format!("commit {commit:.7}.\nBrokers and load share {machine}.\n{note}").trim_end().to_owned()
 }
 
-fn describe(shape: &Shape) -> Line {
+fn describe_load(shape: &Shape) -> Line {
     vec![
         ("load", shape.name.to_owned()),
         ("what", format!("{}{}", shape.about, shape.rates.map_or("", |_| ", at a fixed rate"))),
@@ -183,56 +226,13 @@ fn describe(shape: &Shape) -> Line {
     ]
 }
 
-/// The sections of the README, with their storage.
-const HEADLINE_SECTIONS: [(&str, &str); 3] =
-    [("fast", "fast device"), ("slow", "slow disk"), ("librdkafka-15", "fast device")];
-/// The loads of the README, with words for a reader who knows no other: the largest and the smallest requests, and
-/// ordinary ones.
-const HEADLINE_LOADS: [(&str, &str); 5] = [
-    ("bulk", "4 producers, batches of 500 KiB"),
-    ("many-producers", "32 producers, batches of 15 KiB"),
-    ("one-record", "one record of 256 bytes at a time"),
-    ("keyed-librdkafka", "librdkafka at a fixed rate: 8 producers with keys, 1 consumer group"),
-    ("fan-out-librdkafka", "librdkafka at a fixed rate: 2 producers with keys, 8 consumer groups"),
-];
-
-/// One broker beside Kafka.
-fn headline(all: &[Stored]) -> String {
-    let mut lines = Vec::new();
-    for section in table::sections() {
-        let Some((_, storage)) = HEADLINE_SECTIONS.iter().find(|(name, _)| *name == section.name) else { continue };
-        for (row, Stored { turns, .. }) in measured(&section, all) {
-            let Some((name, load)) = HEADLINE_LOADS.iter().find(|(name, _)| *name == short_name(row)) else { continue };
-            let is_rate_fixed = Shape::named(name).rates.is_some();
-            lines.push(vec![
-                ("Storage", storage.to_string()),
-                ("Shards", row.setup.shards.to_string()),
-                ("Load", load.to_string()),
-                ("MB/s: Chronik / Kafka", pair(turns, MB_PER_S, |own, other| !is_rate_fixed && own > other)),
-                ("p99 in ms: Chronik / Kafka", pair(turns, P99, f64::lt)),
-                ("CPU in s/GB: Chronik / Kafka", pair(turns, CPU, f64::lt)),
-            ]);
-        }
-    }
-    markdown(lines)
-}
-
-/// A figure of Chronik and that of Kafka. The better one is bold.
-fn pair(turns: &Turns, figure: Figure, is_better: impl Fn(&f64, &f64) -> bool) -> String {
-    let [ours, theirs] = [Side::Chronik, Side::Kafka].map(|side| turns.median(side, figure));
-    let texts = [(ours, theirs), (theirs, ours)].map(|figures| match figures {
-        (Some(own), other) => bold_if(other.is_some_and(|other| is_better(&own, &other)), number(own)),
-        (None, _) => "failed".to_owned(),
-    });
-    texts.join(" / ")
-}
-
+/// Formats the median, followed by the lowest and the highest value in parentheses if they differ.
 fn spread(spread: Spread) -> String {
     let [median, min, max] = [spread.median, spread.min, spread.max].map(number);
     if min == max { median } else { format!("{median} ({min}–{max})") }
 }
 
-/// Three significant digits, but two below 1; with commas between thousands.
+/// Formats a figure with three significant digits, or with two if it is below 1. Commas separate the thousands.
 fn number(value: f64) -> String {
     if value <= 0.0 {
         return "0".to_owned();

@@ -220,6 +220,11 @@ impl Shape {
         format!("--message-size {} --partitions {} {own}{rate}", self.record_bytes, self.partitions)
     }
 
+    /// Whether the client forms its batches while it runs. The raw client encodes batches of a fixed size in advance.
+    pub(crate) fn has_real_producer(&self) -> bool {
+        !self.arguments(1).contains("--client raw")
+    }
+
     pub(crate) fn topic_configs(&self) -> &'static [(&'static str, &'static str)] {
         if self.has_retention { &RETENTION } else { &[] }
     }

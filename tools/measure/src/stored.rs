@@ -11,13 +11,14 @@ use project::command::{command, output};
 use project::workspace;
 use serde::{Deserialize, Serialize};
 
+use crate::docs::CHART;
 use crate::turns::Turns;
 
 const FILE: &str = "bench-results/rows.jsonl";
 const CANNOT_STORE: &str = "cannot store the figures (--no-store only prints them)";
 
 #[derive(Deserialize, Serialize)]
-pub(crate) struct Stored {
+pub(crate) struct StoredRow {
     pub row: String,
     pub origin: Origin,
     pub turns: Turns,
@@ -59,9 +60,9 @@ impl Origin {
     }
 }
 
-/// Fails if the tree has changes, except in the results and the pages that show them.
+/// Returns the current commit. Fails if the tree has changes, except in the results and the files that show them.
 fn clean_commit() -> Result<String> {
-    let changes = printed("git", "status --porcelain -- . :!bench-results :!*.md")?;
+    let changes = printed("git", &format!("status --porcelain -- . :!bench-results :!*.md :!{CHART}"))?;
     ensure!(changes.is_empty(), "{CANNOT_STORE}: the tree has changes, and a result must name its commit");
     printed("git", "rev-parse HEAD")
 }
@@ -76,14 +77,14 @@ fn field(file: &str, name: &str) -> Result<String> {
     Ok(value.trim_start_matches([' ', '\t', ':']).to_owned())
 }
 
-pub(crate) fn all() -> Result<Vec<Stored>> {
+pub(crate) fn all() -> Result<Vec<StoredRow>> {
     workspace::read(FILE)?.lines().map(|line| serde_json::from_str(line).context(FILE)).collect()
 }
 
 /// Replaces the row's earlier result. The other lines stay as they are, to the last digit.
 pub(crate) fn put(row: &str, origin: Origin, turns: Turns) -> Result<()> {
     let text = workspace::read(FILE)?;
-    let new = serde_json::to_string(&Stored { row: row.to_owned(), origin, turns })?;
+    let new = serde_json::to_string(&StoredRow { row: row.to_owned(), origin, turns })?;
     let others = text.lines().zip(all()?).filter(|(_, stored)| stored.row != row);
     let mut lines = Vec::from_iter(others.map(|(line, _)| line).chain([new.as_str()]));
     lines.sort_unstable();

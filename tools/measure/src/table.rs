@@ -16,6 +16,8 @@ use crate::turns::{Figure, Side, Turns};
 pub(crate) struct Section {
     pub name: &'static str,
     pub title: &'static str,
+    /// A paragraph that the docs print above the section's tables. It describes the method, and states no result.
+    pub introduction: &'static str,
     /// The page that shows the section. Without one, its results are only printed.
     pub page: Option<&'static str>,
     pub rows: Vec<Row>,
@@ -31,11 +33,15 @@ pub(crate) struct Row {
     /// The measured time of a turn, unless the method has a fixed amount of work.
     pub seconds: u32,
     /// The figures that the docs show. If there are none, all are shown under their keys.
-    pub shown: &'static [Figure<'static>],
+    pub shown: Vec<Figure<'static>>,
     pub goal: Option<Goal>,
     /// Whether the row runs the program `chronik`.
     pub needs_command: bool,
+    /// Whether a page of the docs shows the row. Only the results of such rows are stored.
     pub is_published: bool,
+    /// Whether a real client writes the row's records. Such a client forms its batches while it waits for the broker,
+    /// so two sides may get different batches, and each turn must record the records per batch.
+    pub has_real_producer: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -62,6 +68,8 @@ pub(crate) struct Setup {
     pub protocol: Option<&'static str>,
     /// Whether the brokers run on the first core, and the load on the others.
     pub is_on_one_core: bool,
+    /// Whether the side Chronik runs without io_uring, while the baseline must have it.
+    pub is_without_io_uring: bool,
 }
 
 /// The highest median that a figure of Chronik may have, alone or over that of another side.
@@ -74,7 +82,7 @@ pub(crate) struct Goal {
 
 impl Goal {
     pub(crate) fn check(self, turns: &Turns) -> Result<()> {
-        let Goal { figure: figure @ Figure(key, _), over, max } = self;
+        let Goal { figure: figure @ Figure { key, .. }, over, max } = self;
         let spread = over.map_or_else(|| turns.spread(Side::Chronik, figure), |side| turns.ratio(side, figure));
         let value = spread.map_or(f64::NAN, |spread| spread.median);
         let over = over.map(|side| format!(" over the side {}", side.name())).unwrap_or_default();

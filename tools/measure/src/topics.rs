@@ -9,10 +9,11 @@ use harness::broker::Broker;
 use harness::cluster::Cluster;
 use harness::wire::{Wire, error_name};
 use harness::{PAUSE, poll, requests};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{
-    BrokerId, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest,
+    BrokerId, DescribeLogDirsRequest, FetchRequest, IncrementalAlterConfigsRequest, ListOffsetsRequest, MetadataRequest,
 };
 
 /// Longest wait for a cluster to reach an expected state.
@@ -137,5 +138,65 @@ impl Offsets {
             }
             Ok((offsets.len() == usize::try_from(self.partitions)?).then(|| offsets.iter().sum()))
         })
+    }
+}
+
+/// The mean number of records in the batches that a topic's first `partitions` have stored. The sample is one fetch of
+/// up to 1 MiB from each partition, beginning at `from_offset`.
+///
+/// This serves the rows whose producers do not count their own batches, as chronik-bench does.
+pub(crate) fn records_per_batch(cluster: &Cluster, topic: &str, partitions: i32, from_offset: i64) -> Result<f64> {
+    let partition = |index| {
+        FetchPartition::default().with_partition(index).with_fetch_offset(from_offset).with_partition_max_bytes(1 << 20)
+    };
+    let wanted = FetchTopic::default()
+        .with_topic(requests::topic_name(topic))
+        .with_partitions((0..partitions).map(partition).collect());
+    let request = FetchRequest::default().with_topics(vec![wanted]);
+    let mut counts = Vec::new();
+    // A broker returns no records for the partitions that it does not lead.
+    for Topics(mut broker) in Topics::at_each(cluster)? {
+        let answers = broker.ask(&request, 4)?.responses.into_iter().flat_map(|topic| topic.partitions);
+        counts.extend(answers.filter_map(|answer| answer.records).flat_map(|batches| record_counts(&batches)));
+    }
+    ensure!(!counts.is_empty(), "{topic} has no batches from offset {from_offset}");
+    Ok(counts.iter().copied().map(f64::from).sum::<f64>() / counts.len() as f64)
+}
+
+/// The number of records in each batch whose header is in `batches`. Transaction markers are left out.
+fn record_counts(mut batches: &[u8]) -> Vec<u32> {
+    // The positions of fields in the header of a record batch.
+    const LENGTH: usize = 8;
+    const ATTRIBUTES_LOW_BYTE: usize = 22;
+    const RECORD_COUNT: usize = 57;
+    const IS_CONTROL_BATCH: u8 = 0x20;
+    let mut counts = Vec::new();
+    while let Some(header) = batches.get(..RECORD_COUNT + 4) {
+        let number_at = |at: usize| u32::from_be_bytes(std::array::from_fn(|byte| header[at + byte]));
+        if header[ATTRIBUTES_LOW_BYTE] & IS_CONTROL_BATCH == 0 {
+            counts.push(number_at(RECORD_COUNT));
+        }
+        // The length counts the bytes that follow its own field. A response may end in the middle of a batch.
+        batches = batches.get(LENGTH + 4 + number_at(LENGTH) as usize..).unwrap_or_default();
+    }
+    counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_records_of_batches_are_counted_without_markers() {
+        let batch = |attributes: u8, records: u8| {
+            let mut batch = [0; 70];
+            batch[11] = 58;
+            batch[22] = attributes;
+            batch[60] = records;
+            batch
+        };
+        let batches = [batch(0x10, 5), batch(0x30, 1), batch(0, 7)].concat();
+        assert_eq!(record_counts(&batches), [5, 7]);
+        assert_eq!(record_counts(&batches[..150]), [5]);
     }
 }

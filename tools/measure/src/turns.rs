@@ -12,24 +12,35 @@ use serde_json::Value;
 
 use crate::statistics::Spread;
 
-/// A figure's key in the stored results, and its heading in the docs.
+/// A quantity that is measured in a turn, such as the rate or the p99 latency.
 #[derive(Clone, Copy)]
-pub(crate) struct Figure<'a>(pub &'a str, pub &'a str);
+pub(crate) struct Figure<'a> {
+    /// The figure's name in the stored results.
+    pub key: &'a str,
+    /// The figure's heading in the docs. It is empty for a figure that the docs do not show.
+    pub heading: &'a str,
+}
+
+impl<'a> Figure<'a> {
+    pub(crate) const fn new(key: &'a str, heading: &'a str) -> Self {
+        Self { key, heading }
+    }
+}
 
 /// Under a load of commits, rebalances or transactions, each of those counts as a record.
-pub(crate) const RATE: Figure = Figure("msgs_per_s", "records/s");
-pub(crate) const MB_PER_S: Figure = Figure("mb_per_s", "MB/s");
-pub(crate) const P50: Figure = Figure("p50_ms", "p50, ms");
-pub(crate) const P99: Figure = Figure("p99_ms", "p99, ms");
-pub(crate) const CPU: Figure = Figure("cpu_s_per_gb", "CPU, s/GB");
-pub(crate) const CPU_EACH: Figure = Figure("cpu_us_each", "CPU for each, µs");
+pub(crate) const RATE: Figure = Figure::new("msgs_per_s", "records/s");
+pub(crate) const MB_PER_S: Figure = Figure::new("mb_per_s", "MB/s");
+pub(crate) const P50: Figure = Figure::new("p50_ms", "p50, ms");
+pub(crate) const P99: Figure = Figure::new("p99_ms", "p99, ms");
+pub(crate) const CPU: Figure = Figure::new("cpu_s_per_gb", "CPU, s/GB");
+pub(crate) const CPU_EACH: Figure = Figure::new("cpu_us_each", "CPU for each, µs");
 /// The bytes that a replica writes for each byte of record values.
-pub(crate) const WRITTEN: Figure = Figure("write_amplification", "bytes written");
-pub(crate) const SLEEPS: Figure = Figure("sleeps_per_s", "sleeps/s");
-pub(crate) const BATCH: Figure = Figure("records_per_batch", "records in a batch");
-pub(crate) const COMMIT_P50: Figure = Figure("commit_p50_ms", "p50 of the commit, ms");
-pub(crate) const PAUSE: Figure = Figure("gap_ms", "pause, ms");
-pub(crate) const KIB_EACH: Figure = Figure("kib_each", "memory of each, KiB");
+pub(crate) const WRITTEN: Figure = Figure::new("write_amplification", "bytes written");
+pub(crate) const SLEEPS: Figure = Figure::new("sleeps_per_s", "sleeps/s");
+pub(crate) const BATCH: Figure = Figure::new("records_per_batch", "records in a batch");
+pub(crate) const COMMIT_P50: Figure = Figure::new("commit_p50_ms", "p50 of the commit, ms");
+pub(crate) const PAUSE: Figure = Figure::new("gap_ms", "pause, ms");
+pub(crate) const KIB_EACH: Figure = Figure::new("kib_each", "memory of each, KiB");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -67,17 +78,17 @@ impl Turn {
         match value {
             Value::Object(fields) => fields.iter().fold(self, |turn, (key, inner)| nested(turn, key, inner)),
             Value::Array(list) => list.iter().enumerate().fold(self, |turn, (key, inner)| nested(turn, &key, inner)),
-            other => self.with(Figure(path.trim_start_matches('.'), ""), other.as_f64()),
+            other => self.with(Figure::new(path.trim_start_matches('.'), ""), other.as_f64()),
         }
     }
 
     /// Leaves out a value that is missing, or that was divided by zero.
-    pub(crate) fn with(mut self, Figure(key, _): Figure, value: impl Into<Option<f64>>) -> Self {
+    pub(crate) fn with(mut self, Figure { key, .. }: Figure, value: impl Into<Option<f64>>) -> Self {
         self.0.extend(value.into().filter(|value| value.is_finite()).map(|value| (key.to_owned(), value)));
         self
     }
 
-    pub(crate) fn get(&self, Figure(key, _): Figure) -> Option<f64> {
+    pub(crate) fn get(&self, Figure { key, .. }: Figure) -> Option<f64> {
         self.0.get(key).copied()
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::turns::Turn;
 
-/// The rates of Chronik and Kafka in each round. 0 is a failed turn.
+/// The tables of a row in which Chronik and Kafka had these rates in three rounds. A rate of 0 is a failed turn.
 fn text(rates: [[f64; 3]; 2]) -> String {
     let turn = |rate: f64| Turn::default().with(MB_PER_S, (rate > 0.0).then_some(rate));
     let turns = [Side::Chronik, Side::Kafka].into_iter().zip(rates.map(|rates| rates.map(turn).to_vec())).collect();
@@ -12,7 +12,7 @@ fn text(rates: [[f64; 3]; 2]) -> String {
 
 #[test]
 fn each_stored_result_has_a_published_row_and_its_figures() {
-    for Stored { row: name, turns, .. } in stored::all().unwrap() {
+    for StoredRow { row: name, turns, .. } in stored::all().unwrap() {
         let row = table::select(&[name]).unwrap().remove(0);
         assert!(row.is_published && !tables(&[(&row, &turns)]).contains("missing"), "{}", row.name);
     }
@@ -25,14 +25,90 @@ fn the_docs_match_the_stored_results() {
     }
 }
 
+/// One round in which each side has the given figures.
+fn one_round(sides: &[(Side, &[(Figure, f64)])]) -> Turns {
+    let turn = |figures: &[(Figure, f64)]| figures.iter().fold(Turn::default(), |turn, it| turn.with(it.0, it.1));
+    Turns(sides.iter().map(|(side, figures)| (*side, vec![turn(figures)])).collect())
+}
+
+/// The README's text and the chart, if only `row` has a stored result.
+fn readme_and_chart(row: &str, turns: Turns) -> (String, String) {
+    let sections = table::sections();
+    let all = [StoredRow { row: row.to_owned(), turns, origin: Origin::default() }];
+    let chart = Chart::of(&sections, &all);
+    (chart.markdown(), chart.svg())
+}
+
+fn table_of(row: &str, turns: &Turns) -> String {
+    tables(&[(&table::select(&[row.to_owned()]).unwrap()[0], turns)])
+}
+
+#[test]
+fn the_chart_is_among_the_files_that_must_be_current() {
+    assert!(files().unwrap().iter().any(|(path, text)| *path == CHART && text.starts_with("<svg")));
+}
+
 #[test]
 fn the_readme_shows_the_shards_and_no_winner_of_a_fixed_rate() {
-    let side =
-        |side, value: f64| (side, vec![Turn::default().with(MB_PER_S, value).with(P99, value).with(CPU, 1.0 / value)]);
-    let turns = Turns([side(Side::Chronik, 4.0), side(Side::Kafka, 2.0)].into());
-    let row = "librdkafka-15/keyed-librdkafka".to_owned();
-    let text = headline(&[Stored { row, turns, ..stored::all().unwrap().remove(0) }]);
-    assert!(text.contains("| 15 |") && text.contains("| 4.00 / 2.00 | 4.00 / **2.00** | **0.25** / 0.50 |"), "{text}");
+    let turns = one_round(&[
+        (Side::Chronik, &[(MB_PER_S, 4.0), (P99, 4.0), (CPU, 0.25)]),
+        (Side::Kafka, &[(MB_PER_S, 2.0), (P99, 2.0), (CPU, 0.5)]),
+    ]);
+    let (readme, svg) = readme_and_chart("librdkafka-15/keyed-librdkafka", turns);
+    assert!(svg.contains("15 shards"), "{svg}");
+    assert!(readme.contains("In rate, Chronik is better under 0 and Kafka under 0."), "{readme}");
+    assert!(readme.contains("In p99 latency, Chronik is better under 0 and Kafka under 1."), "{readme}");
+    assert!(readme.contains("In CPU time, Chronik is better under 1 and Kafka under 0."), "{readme}");
+    assert_eq!(["chronik better", "kafka better"].map(|class| svg.matches(class).count()), [1, 1]);
+}
+
+#[test]
+fn bars_are_proportional_to_their_figures() {
+    let turns = one_round(&[(Side::Chronik, &[(MB_PER_S, 25.0)]), (Side::Kafka, &[(MB_PER_S, 100.0)])]);
+    let (_, svg) = readme_and_chart("fast/bulk", turns);
+    let has_bar = |class: &str, width: &str| {
+        svg.lines().any(|line| line.contains(&format!("class=\"{class}\"")) && line.contains(&format!("h=\"{width}\"")))
+    };
+    assert!(has_bar("chronik", "24.5") && has_bar("kafka", "98.0") && svg.contains(">failed<"), "{svg}");
+}
+
+#[test]
+fn a_ratio_is_marked_if_the_batches_differ() {
+    let with_batches = |chronik, kafka| {
+        one_round(&[
+            (Side::Chronik, &[(MB_PER_S, 20.0), (BATCH, chronik)]),
+            (Side::Kafka, &[(MB_PER_S, 1.0), (BATCH, kafka)]),
+        ])
+    };
+    for row in ["fast/unbatched", "clients/lz4"] {
+        let text = table_of(row, &with_batches(12.0, 1.0));
+        assert!(text.contains("| 20.0 † |"), "{text}");
+        assert!(text.contains("12.0 records in a batch to Chronik, and 1.00 to Kafka."), "{text}");
+        assert!(table_of(row, &with_batches(1.0, 12.0)).contains("| 20.0 † |"));
+        assert!(!table_of(row, &with_batches(1.1, 1.0)).contains(['†', '‡']));
+    }
+    let (readme, svg) = readme_and_chart("fast/one-record", with_batches(12.0, 1.0));
+    assert!(readme.contains("† In `fast/one-record`") && svg.contains('†'), "{readme}");
+}
+
+#[test]
+fn a_ratio_is_marked_if_a_real_clients_batches_were_not_counted() {
+    let turns = one_round(&[(Side::Chronik, &[(MB_PER_S, 20.0), (BATCH, 12.0)]), (Side::Kafka, &[(MB_PER_S, 1.0)])]);
+    let text = table_of("fast/unbatched", &turns);
+    assert!(text.contains("| 20.0 ‡ |") && text.contains("‡ The batches were not compared in `unbatched`."), "{text}");
+    // The raw client encodes its batches in advance, so both brokers get the same ones.
+    assert!(!table_of("fast/bulk", &turns).contains('‡'));
+}
+
+#[test]
+fn the_tail_row_stands_beside_the_floors_p99() {
+    let turns = one_round(&[(Side::Chronik, &[(P99, 3.0)]), (Side::Floor, &[(P99, 2.0)])]);
+    let text = page(PERFORMANCE, &[StoredRow { row: "tail/paced".to_owned(), turns, origin: Origin::default() }]);
+    assert!(
+        text.contains("| load | p99, ms | the floor's p99, ms |\n|---|---|---|\n| paced | 3.00 | 2.00 |"),
+        "{text}"
+    );
+    assert!(text.contains("| paced | 1.50 |") && text.contains("not measured yet"), "{text}");
 }
 
 #[test]

@@ -54,8 +54,11 @@ impl Brokers {
             let settings = Vec::from_iter(settings.iter().map(String::as_str).chain(PROMPT_DELETION));
             harness::kafka::start(|flags| kafka::java(flags, ""), &folder, port, setup.nodes, &settings)?
         } else {
-            let options = |_| Options::with(&settings).shards(setup.shards);
-            Cluster::chronik(&SERVER.path(), &folder, port, setup.nodes, options)?
+            let mut options = Options::with(&settings).shards(setup.shards);
+            if setup.is_without_io_uring {
+                options = options.arguments(&["--io-uring", if side == Side::Baseline { "required" } else { "off" }]);
+            }
+            Cluster::chronik(&SERVER.path(), &folder, port, setup.nodes, |_| options.clone())?
         };
         // Kafka listens before its brokers have registered.
         let mut topics = Topics::at(&cluster.brokers[0])?;

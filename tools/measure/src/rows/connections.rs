@@ -58,7 +58,7 @@ pub(crate) fn logins(rig: &mut Rig) -> Result<Turns> {
                 threads.into_iter().map(|it| it.join().map_err(|_| anyhow!("a thread panicked"))?).sum::<Result<f64>>()
             })
         })?;
-        Ok(figures.turn().with(Figure("logins_per_s", ""), logins / started.elapsed().as_secs_f64()))
+        Ok(figures.turn().with(Figure::new("logins_per_s", ""), logins / started.elapsed().as_secs_f64()))
     })
 }
 

@@ -21,7 +21,7 @@ use crate::topics::Topics;
 use crate::turns::{Figure, PAUSE, Turns};
 
 /// This figure is 1 if the lost leader was also the active controller, and otherwise 0.
-pub(super) const WAS_CONTROLLER: Figure = Figure("was_controller", "");
+pub(super) const WAS_CONTROLLER: Figure = Figure::new("was_controller", "");
 /// Time from the start of the load until the leader is killed or stopped.
 const BEFORE: Duration = Duration::from_millis(2_500);
 const LOAD: &str = "--idempotence --audit --warm-up 1s --duration 7s";

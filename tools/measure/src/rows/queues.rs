@@ -8,12 +8,14 @@
 
 mod workers;
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 
 use super::failover::{self, WAS_CONTROLLER};
 use crate::rig::{Brokers, Rig};
 use crate::topics::{LIMIT, Topics};
-use crate::turns::{PAUSE, Turn, Turns};
+use crate::turns::{BATCH, PAUSE, Side, Turn, Turns};
 use workers::{Group, Workers};
 
 /// A topic, and how it is filled.
@@ -66,13 +68,20 @@ pub(crate) fn spread(rig: &mut Rig, failing_percent: u32) -> Result<Turns> {
 }
 
 fn compare(rig: &mut Rig, backlog: Backlog, group: Group) -> Result<Turns> {
+    let backlog = Backlog { records: rig.scaled(backlog.records), ..backlog };
+    let records_per_batch = fill(rig, backlog)?;
     let mut workers = warm_workers(rig, backlog)?;
     let seconds = rig.row.seconds;
-    Ok(rig.rounds(|brokers| turn(&mut workers, brokers, group, seconds)))
+    Ok(rig.rounds(|brokers| {
+        Ok(turn(&mut workers, brokers, group, seconds)?.with(BATCH, records_per_batch.get(&brokers.side).copied()))
+    }))
 }
 
+/// Measures a group's rate while one further consumer keeps a record locked.
 pub(crate) fn held(rig: &mut Rig) -> Result<Turns> {
-    let mut workers = warm_workers(rig, PLAIN)?;
+    let backlog = Backlog { records: rig.scaled(PLAIN.records), ..PLAIN };
+    fill(rig, backlog)?;
+    let mut workers = warm_workers(rig, backlog)?;
     Ok(rig.rounds(|Brokers { cluster, .. }| {
         workers.with(&cluster.bootstrap(), SLOW, |workers| {
             workers.ask("hold")?;
@@ -82,7 +91,9 @@ pub(crate) fn held(rig: &mut Rig) -> Result<Turns> {
 }
 
 pub(crate) fn failover(rig: &mut Rig) -> Result<Turns> {
-    let mut workers = fill(rig, Backlog { records: PLAIN.records / 100, ..PLAIN })?;
+    let backlog = Backlog { records: PLAIN.records / 100, ..PLAIN };
+    fill(rig, backlog)?;
+    let mut workers = Workers::start(backlog)?;
     Ok(rig.rounds(|Brokers { cluster, .. }| {
         workers.with(&cluster.bootstrap(), PROBE, |workers| {
             let (victim, was_controller) = failover::leader(&cluster.brokers, PLAIN.topic)?;
@@ -102,24 +113,26 @@ fn turn(workers: &mut Workers, brokers: &Brokers, group: Group, seconds: u32) ->
 
 /// Warms Kafka, and the JVM of the consumers with it.
 fn warm_workers(rig: &mut Rig, backlog: Backlog) -> Result<Workers> {
-    let mut workers = fill(rig, Backlog { records: rig.scaled(backlog.records), ..backlog })?;
+    let mut workers = Workers::start(backlog)?;
     // Long turns, because Kafka is idle for seconds while a group forms.
     let seconds = 4 * rig.row.seconds;
     rig.warm(|brokers| turn(&mut workers, brokers, QUICK, seconds))?;
     Ok(workers)
 }
 
-/// Writes each side's backlog, unless an earlier row has left it. Returns the consumers for it.
-fn fill(rig: &Rig, backlog: Backlog) -> Result<Workers> {
+/// Writes each side's backlog, unless an earlier row has left it. Returns the records per batch of each new backlog.
+fn fill(rig: &Rig, backlog: Backlog) -> Result<BTreeMap<Side, f64>> {
     let Backlog { topic, partitions, records, batches } = backlog;
-    for brokers in rig.running.brokers.values() {
+    let mut records_per_batch = BTreeMap::new();
+    for (side, brokers) in &rig.running.brokers {
         if Topics::at(&brokers.cluster.brokers[0])?.leaders(topic)?.is_empty() {
             brokers.create_topic(topic, partitions, &[])?;
             let load = "--message-size 100 --warm-up 0s";
-            brokers.load(&format!("{load} {batches} --topic {topic} --records {records}"))?;
+            let figures = brokers.load(&format!("{load} {batches} --topic {topic} --records {records}"))?;
+            records_per_batch.extend(figures.turn().get(BATCH).map(|records| (*side, records)));
         }
     }
-    // Kafka's records would otherwise go to the disk during a turn.
+    // Without this sync, the kernel would write Kafka's records to the disk during a measured turn.
     project::workspace::sync(&rig.running.folder)?;
-    Workers::start(backlog)
+    Ok(records_per_batch)
 }

@@ -24,7 +24,8 @@ use serde::Deserialize;
 
 use crate::rig::{Brokers, Rig};
 use crate::statistics::percentile;
-use crate::turns::{COMMIT_P50, CPU_EACH, P50, P99, RATE, Turn, Turns};
+use crate::topics::{self, Offsets};
+use crate::turns::{BATCH, COMMIT_P50, CPU_EACH, P50, P99, RATE, Turn, Turns};
 use java::Java;
 
 pub(crate) const SETTINGS: &[&str] = &[
@@ -67,7 +68,9 @@ fn compare(
         let (window, steps) = transact(&bootstrap, &topic, &|| Window::measure(brokers, seconds))?;
         librdkafka::require_records(&bootstrap, &topic, &steps)?;
         let commits = window.figures(&steps, |step| step.flushed_us);
-        Ok(window.figures(&steps, |step| step.begun_us).with(COMMIT_P50, commits.get(P50)))
+        let records_per_batch = topics::records_per_batch(&brokers.cluster, &topic, PARTITIONS.try_into()?, 0)?;
+        let whole_transactions = window.figures(&steps, |step| step.begun_us);
+        Ok(whole_transactions.with(COMMIT_P50, commits.get(P50)).with(BATCH, records_per_batch))
     })
 }
 
@@ -78,9 +81,11 @@ pub(crate) fn sessions(rig: &mut Rig) -> Result<Turns> {
     let mut java = Java::start()?;
     let seconds = rig.row.seconds;
     rig.compare(|brokers| {
+        let first_offset = Offsets::of(WIDE_TOPIC, 1, &brokers.cluster)?.high_watermark()?;
         let (window, steps) =
             java.tail(&brokers.cluster.bootstrap(), partitions, || Window::measure(brokers, seconds))?;
-        Ok(window.figures(&steps, |step| step.begun_us))
+        let records_per_batch = topics::records_per_batch(&brokers.cluster, WIDE_TOPIC, 1, first_offset)?;
+        Ok(window.figures(&steps, |step| step.begun_us).with(BATCH, records_per_batch))
     })
 }
 

@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::beside;
 use crate::clusters::Usage;
 use crate::rig::{Brokers, Rig};
-use crate::turns::{CPU, CPU_EACH, MB_PER_S, P50, P99, Turn, Turns};
+use crate::turns::{BATCH, CPU, CPU_EACH, MB_PER_S, P50, P99, Turn, Turns};
 
 const PARTITIONS: i32 = 4;
 const RECORDS: u32 = 1_000_000;
@@ -51,10 +51,14 @@ pub(crate) fn behind(rig: &mut Rig) -> Result<Turns> {
     })
 }
 
+/// Each turn fills a new topic, and then measures `read`. The records per batch are those of the backlog.
 fn with_backlog(rig: &mut Rig, records: u32, read: impl Fn(&Brokers, &str) -> Result<Turn>) -> Result<Turns> {
     let fill = format!("{BATCHES} --message-size 1000 --records {}", rig.scaled(records));
     rig.compare(|brokers| {
-        brokers.on_new_topic(PARTITIONS, &[], |topic| turn(brokers, topic, &fill).and_then(|_| read(brokers, topic)))
+        brokers.on_new_topic(PARTITIONS, &[], |topic| {
+            let filling = turn(brokers, topic, &fill)?;
+            Ok(read(brokers, topic)?.with(BATCH, filling.get(BATCH)))
+        })
     })
 }
 

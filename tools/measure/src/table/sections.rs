@@ -14,9 +14,18 @@ use crate::turns::{COMMIT_P50, CPU, CPU_EACH, Figure, KIB_EACH, MB_PER_S, P50, P
 pub(crate) const PERFORMANCE: &str = "docs/reference/performance.md";
 pub(crate) const MEASURING: &str = "docs/internals/measuring.md";
 
-const COMMITS: Figure = Figure(RATE.0, "commits/s");
-const P99_RATIO: Figure = Figure("p99_ratio", "producers' p99 over the usual one");
+const COMMITS: Figure = Figure::new(RATE.key, "commits/s");
+const P99_RATIO: Figure = Figure::new("p99_ratio", "producers' p99 over the usual one");
 const ONE_CIPHER: &[&str] = &["ssl.enabled.protocols=TLSv1.3", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384"];
+
+// The introductions of sections in the docs.
+const TAIL: &str = "This is the load `paced` again, in many short rounds and without Kafka. One stall of the machine \
+    decides the p99 of a turn,\nand the median of many rounds leaves such turns out. So this section's ratio is the more reliable one.";
+const TRANSACTIONS: &str = "On few cores, three Kafka brokers lack CPU time, which favours Chronik in these ratios.";
+const TIERING: &str = "MinIO shares the brokers' disk, which therefore takes each uploaded byte three times. The \
+    store's threads share the\nshards' cores. A store on other machines is not measured.";
+const WITHOUT_IO_URING: &str = "One broker with 16 shards runs in the \
+    [mode without io_uring](../operate/systems.md#without-io_uring). The baseline\nis the same broker with io_uring.";
 
 #[rustfmt::skip]
 pub(crate) fn sections() -> Vec<Section> {
@@ -31,6 +40,8 @@ pub(crate) fn sections() -> Vec<Section> {
     vec![
         section("fast", "One broker with one shard, fast device", Some(PERFORMANCE),
             loads("bulk,many-producers,one-window,wide,tiny,steady,unbatched,one-record,paced", &fast(&[Kafka, Floor]), 2)),
+        section("tail", "The p99 beside the floor's, fast device", Some(PERFORMANCE),
+            vec![load("paced", &fast(&[Floor])).seconds(1).rounds(11).goal(P99, Some(Floor), 2.0)]).introduction(TAIL),
         section("slow", "One broker with one shard, slow disk", Some(PERFORMANCE),
             loads("bulk,many-producers,unbatched,one-record", &slow, 2)),
         // Three Kafka brokers saturate a small machine, and a ratio to that says nothing.
@@ -55,34 +66,34 @@ pub(crate) fn sections() -> Vec<Section> {
                 queues::work, &[RATE, CPU_EACH]),
             row("held", "the same, while another consumer holds one record for 30 s", &fast(&[Kafka]), queues::held, &[RATE]).rounds(1),
             row("lz4", "16 consumers that only acknowledge, and LZ4 batches of 9,000 records", &fast(&[Kafka]),
-                queues::compressed, &[RATE, CPU_EACH]),
+                queues::compressed, &[RATE, CPU_EACH]).real_producer(),
             row("spread", "4 consumers that only acknowledge, on 24 partitions", &fast(&[Kafka]), |rig| queues::spread(rig, 0), &[RATE, CPU_EACH]),
             row("failing", "the same, and 1 % of the jobs fail in every delivery", &fast(&[Kafka]), |rig| queues::spread(rig, 1), &[RATE, CPU_EACH]),
             row("failover", "the leader among three brokers is killed", three_fast, queues::failover, &[PAUSE]),
         ]),
         section("clients", "Backlogs, compression and groups", Some(MEASURING), vec![
-            row("backlog", "librdkafka reads a backlog of 1 GB", kafka, whole_runs::consume, &[MB_PER_S, CPU]),
+            row("backlog", "librdkafka reads a backlog of 1 GB", kafka, whole_runs::consume, &[MB_PER_S, CPU]).real_producer(),
             row("behind", "the latency of 1,000 records/s, and the rate of a consumer that reads 2.5 GB again and again", kafka,
-                whole_runs::behind, &[P50, P99, MB_PER_S]).seconds(5),
-            row("lz4", "librdkafka writes LZ4 batches of 64 KiB", kafka, |rig| whole_runs::compressed(rig, "lz4"), &[MB_PER_S, CPU]),
-            row("zstd", "the same with zstd", kafka, |rig| whole_runs::compressed(rig, "zstd"), &[MB_PER_S, CPU]),
+                whole_runs::behind, &[P50, P99, MB_PER_S]).seconds(5).real_producer(),
+            row("lz4", "librdkafka writes LZ4 batches of 64 KiB", kafka, |rig| whole_runs::compressed(rig, "lz4"), &[MB_PER_S, CPU]).real_producer(),
+            row("zstd", "the same with zstd", kafka, |rig| whole_runs::compressed(rig, "zstd"), &[MB_PER_S, CPU]).real_producer(),
             row("rebalance", "a group of 100 members rebalances", kafka, whole_runs::rebalance, &[P50, CPU_EACH]).seconds(4),
             row("commit", "128 groups commit offsets to a broker on one core", &Setup { is_on_one_core: true, ..beside(&[Kafka]) },
                 whole_runs::commit, &[COMMITS, CPU_EACH]).seconds(4),
         ]),
         section("transactions", "Transactions and fetch sessions on three brokers", Some(MEASURING), vec![
             row("java", "32 Java producers, with 10 records in a transaction", transactional,
-                |rig| transactions::with_java(rig, 32), &[COMMITS]),
-            row("one-java", "one such producer", transactional, |rig| transactions::with_java(rig, 1), &[COMMIT_P50]),
-            row("librdkafka", "32 producers of librdkafka", transactional, |rig| transactions::with_librdkafka(rig, 32), &[COMMITS]),
-            row("one-librdkafka", "one such producer", transactional, |rig| transactions::with_librdkafka(rig, 1), &[COMMIT_P50]),
+                |rig| transactions::with_java(rig, 32), &[COMMITS]).real_producer(),
+            row("one-java", "one such producer", transactional, |rig| transactions::with_java(rig, 1), &[COMMIT_P50]).real_producer(),
+            row("librdkafka", "32 producers of librdkafka", transactional, |rig| transactions::with_librdkafka(rig, 32), &[COMMITS]).real_producer(),
+            row("one-librdkafka", "one such producer", transactional, |rig| transactions::with_librdkafka(rig, 1), &[COMMIT_P50]).real_producer(),
             // The wide topic slows Kafka down for good, so this row comes last.
             row("sessions", "a consumer of 5,000 partitions gets 100 records/s from one of them", transactional,
-                transactions::sessions, &[CPU_EACH]),
-        ]),
+                transactions::sessions, &[CPU_EACH]).real_producer(),
+        ]).introduction(TRANSACTIONS),
         section("security", "Security", Some(MEASURING), vec![
-            row("tls-write", "librdkafka writes large batches over TLS", tls, whole_runs::produce, &[CPU]),
-            row("tls-read", "librdkafka reads them", tls, whole_runs::consume, &[CPU]),
+            row("tls-write", "librdkafka writes large batches over TLS", tls, whole_runs::produce, &[CPU]).real_producer(),
+            row("tls-read", "librdkafka reads them", tls, whole_runs::consume, &[CPU]).real_producer(),
             row("acls", "single records with 10,000 ACLs; the baseline has no authorizer",
                 &secure("SASL_PLAINTEXT", &[AUTHORIZER, "super.users=User:ANONYMOUS"], &[Baseline]), acls::rate, &[RATE]),
             row("idle-connection", "2,000 idle connections with TLS and SCRAM", &secure(connections::PROTOCOL, &[], &[]),
@@ -93,27 +104,27 @@ pub(crate) fn sections() -> Vec<Section> {
         section("replicas", "Compaction and replicas", Some(MEASURING), vec![
             long("compaction", "10 GB of updates to 1,000 keys are compacted", long_tests::compaction, &[P99_RATIO])
                 .goal(P99_RATIO, None, 1.2),
-            long("copy", "a replica of 5 GB is copied", long_tests::copy, &[Figure("rate_ratio", "rate over the disk's"), P99_RATIO]),
+            long("copy", "a replica of 5 GB is copied", long_tests::copy, &[Figure::new("rate_ratio", "rate over the disk's"), P99_RATIO]),
             long("slow-follower", "one follower flushes 50 ms later", long_tests::slow_follower, &[P99_RATIO]),
             long("sites", "an asynchronous site is 100 ms away, on a link without loss or limit", long_tests::sites, &[
-                Figure("p50_ratio", "p50 of acks=-1 over that with the site nearby"),
-                Figure("lag_round_trips.p50", "p50 of the lag at 5 MB/s, in round trips"),
-                Figure("lag_round_trips.p99", "p99 of that lag"),
+                Figure::new("p50_ratio", "p50 of acks=-1 over that with the site nearby"),
+                Figure::new("lag_round_trips.p50", "p50 of the lag at 5 MB/s, in round trips"),
+                Figure::new("lag_round_trips.p99", "p99 of that lag"),
             ]),
             long("follower-reads", "a consumer reads from a follower", long_tests::follower_reads, &[
-                Figure("waiting.unsafe.p50_ms_leader_and_follower.1", "p50 until it has a record, ms"),
-                Figure("waiting.unsafe.ratio", "that p50 over the leader's"),
-                Figure("after_the_ack.safe.ratio", "the same for a `safe` fetch that begins after the acknowledgement"),
+                Figure::new("waiting.unsafe.p50_ms_leader_and_follower.1", "p50 until it has a record, ms"),
+                Figure::new("waiting.unsafe.ratio", "that p50 over the leader's"),
+                Figure::new("after_the_ack.safe.ratio", "the same for a `safe` fetch that begins after the acknowledgement"),
             ]),
         ]),
         section("take-over", "Taking over from Kafka", Some(MEASURING), vec![
             Row { needs_command: true, ..long("copier", "1 GB in 8 partitions is copied, and 1,000 partitions are promoted", long_tests::take_over, &[
-                Figure("copy.copier_mb_per_s.median", "MB/s"),
-                Figure("copy.rate_ratio.median", "rate over a warm MirrorMaker's"),
-                Figure("copy.cpu_ratio.median", "CPU over MirrorMaker's"),
-                Figure("copy.copier_peak_mib.median", "memory, MiB"),
-                Figure("copy.mirror_maker_peak_mib.median", "MirrorMaker's memory, MiB"),
-                Figure("promotion.promote_waiting_all_s.median", "producers' longest pause at the promotion, s"),
+                Figure::new("copy.copier_mb_per_s.median", "MB/s"),
+                Figure::new("copy.rate_ratio.median", "rate over a warm MirrorMaker's"),
+                Figure::new("copy.cpu_ratio.median", "CPU over MirrorMaker's"),
+                Figure::new("copy.copier_peak_mib.median", "memory, MiB"),
+                Figure::new("copy.mirror_maker_peak_mib.median", "MirrorMaker's memory, MiB"),
+                Figure::new("promotion.promote_waiting_all_s.median", "producers' longest pause at the promotion, s"),
             ]) },
         ]),
         section("tiering", "Tiering", Some(MEASURING), vec![
@@ -121,18 +132,18 @@ pub(crate) fn sections() -> Vec<Section> {
             long("uploads", "half of the highest rate during uploads", long_tests::with_minio, &[P99_RATIO]),
             long("discarded-uploads", "the same with a store that discards the records", long_tests::with_mock, &[P99_RATIO]),
             long("cold-consumer", "librdkafka reads from the store", long_tests::with_minio,
-                &[Figure("rate_ratio", "rate over a plain download's"), Figure("bare_rate_ratio", "the same with bare fetches")]),
+                &[Figure::new("rate_ratio", "rate over a plain download's"), Figure::new("bare_rate_ratio", "the same with bare fetches")]),
             long("wiped-replica", "a wiped replica of 6 GB returns, of which 95 % are tiered", long_tests::with_minio,
-                &[Figure("time_ratio", "time over that without tiering")]),
-            long("start", "10,000 tiered partitions start", long_tests::with_mock, &[Figure("requests", "requests to the store")]),
+                &[Figure::new("time_ratio", "time over that without tiering")]),
+            long("start", "10,000 tiered partitions start", long_tests::with_mock, &[Figure::new("requests", "requests to the store")]),
             long("long-history", "a partition with 400,000 uploads is restored", long_tests::with_mock,
-                &[Figure("restore_requests.0", "requests to the store"), Figure("restore_requests.1", "the same with 100 uploads")]),
-        ]),
+                &[Figure::new("restore_requests.0", "requests to the store"), Figure::new("restore_requests.1", "the same with 100 uploads")]),
+        ]).introduction(TIERING),
+        section("without-io-uring", "Without io_uring", Some(MEASURING),
+            loads("bulk,many-producers", &Setup { shards: 16, is_without_io_uring: true, ..fast(&[Baseline]) }, 3))
+            .introduction(WITHOUT_IO_URING),
         section("more", "Further loads, which are not stored", None,
             loads("wide-steady,compressed,librdkafka,retention,fixed-rate,hot-partitions,tail-100,tail-quiet", &fast(&[Kafka, Floor]), 2)),
-        // One stall of the machine decides the p99 of a turn. The median of many short rounds leaves such turns out.
-        section("tail", "The p99 beside the floor's, which is not stored", None,
-            vec![load("paced", &fast(&[Floor])).seconds(1).rounds(11).goal(P99, Some(Floor), 2.0)]),
         section("scale", "Costs at scale, which are not stored", None, vec![
             alone("many-shards", "1 to 64 shards: system calls, messages and flushes of a request; needs perf", scale::many_shards),
             alone("many-connections", "8,000 connections that each send a record a second", scale::many_connections),
@@ -149,7 +160,6 @@ pub(crate) fn sections() -> Vec<Section> {
 }
 
 type Measure = fn(&mut Rig) -> Result<Turns>;
-type Shown = &'static [Figure<'static>];
 
 /// One broker with one shard, beside other sides.
 fn beside(others: &[Side]) -> Setup {
@@ -158,7 +168,7 @@ fn beside(others: &[Side]) -> Setup {
 
 fn section(name: &'static str, title: &'static str, page: Option<&'static str>, rows: Vec<Row>) -> Section {
     let placed = |row: Row| Row { name: format!("{name}/{}", row.name), is_published: page.is_some(), ..row };
-    Section { name, title, page, rows: rows.into_iter().map(placed).collect() }
+    Section { name, title, introduction: "", page, rows: rows.into_iter().map(placed).collect() }
 }
 
 fn loads(names: &str, setup: &Setup, seconds: u32) -> Vec<Row> {
@@ -167,20 +177,27 @@ fn loads(names: &str, setup: &Setup, seconds: u32) -> Vec<Row> {
 
 fn load(name: &str, setup: &Setup) -> Row {
     let shape = Shape::named(name);
-    Row::new(name, shape.about, setup.clone(), Method::Load(shape))
+    let row = Row::new(name, shape.about, setup.clone(), Method::Load(shape));
+    Row { has_real_producer: shape.has_real_producer(), ..row }
 }
 
-fn row(name: &str, about: &'static str, setup: &Setup, measure: Measure, shown: Shown) -> Row {
-    Row { shown, rounds: 4, ..Row::new(name, about, setup.clone(), Method::OnRig(measure)) }
+fn row(name: &str, about: &'static str, setup: &Setup, measure: Measure, shown: &[Figure<'static>]) -> Row {
+    Row { shown: shown.to_vec(), rounds: 4, ..Row::new(name, about, setup.clone(), Method::OnRig(measure)) }
 }
 
 /// A long test has its own brokers and rounds.
-fn long(name: &str, about: &'static str, measure: Measure, shown: Shown) -> Row {
+fn long(name: &str, about: &'static str, measure: Measure, shown: &[Figure<'static>]) -> Row {
     row(name, about, &Setup::default(), measure, shown).rounds(1)
 }
 
 fn alone(name: &str, about: &'static str, measure: fn() -> Result<serde_json::Value>) -> Row {
     Row::new(name, about, Setup::default(), Method::Alone(measure))
+}
+
+impl Section {
+    fn introduction(self, introduction: &'static str) -> Self {
+        Self { introduction, ..self }
+    }
 }
 
 impl Row {
@@ -193,10 +210,11 @@ impl Row {
             method,
             rounds: 3,
             seconds: 3,
-            shown: &[],
+            shown: Vec::new(),
             goal: None,
             needs_command: false,
             is_published: false,
+            has_real_producer: false,
         }
     }
 
@@ -206,6 +224,10 @@ impl Row {
 
     fn seconds(self, seconds: u32) -> Self {
         Self { seconds, ..self }
+    }
+
+    fn real_producer(self) -> Self {
+        Self { has_real_producer: true, ..self }
     }
 
     fn goal(self, figure: Figure<'static>, over: Option<Side>, max: f64) -> Self {
