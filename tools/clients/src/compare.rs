@@ -1,7 +1,9 @@
 //! `cargo xtask compare`: runs the common patterns of applications against Apache Kafka and against Chronik.
 //!
-//! Map: `patterns` lists them, and `program` runs the clients that have them. A `side` is a broker on the slow `disk`,
-//!   behind a `relay` that counts. `report` judges the figures.
+//! A *pattern* is a small application that uses a client library in a typical way, such as a Spring listener.
+//!
+//! Map: `patterns` lists the patterns, and `program` runs the client programs that implement them. `side` starts a
+//!   broker on the slow `disk`, behind a TCP `relay` that counts its requests. `report` judges the figures.
 //! Invariants: a pattern runs once on each side before it is measured, which warms both JVMs and creates the internal
 //!   topics. Each run has its own topics and group.
 //! Why 8 shards and a slow disk: work that a broker repeats for each shard, or flushes that it does not share, cost
@@ -20,8 +22,8 @@ use project::workspace;
 
 use self::disk::SlowDisk;
 use self::patterns::{PATTERNS, Pattern};
-use self::program::Program;
-use self::report::Run;
+use self::program::ClientProgram;
+use self::report::PatternRun;
 use self::side::Side;
 use crate::{logs, network, selection};
 
@@ -52,13 +54,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     report::print_head();
     let mut failed = Vec::new();
     for patterns in chosen.chunk_by(|one, other| one.client == other.client) {
-        let mut program = Program::start(patterns[0].client)?;
+        let mut program = ClientProgram::start(patterns[0].client)?;
         for pattern in patterns {
             let has_passed = match measure(pattern, &mut program, &sides) {
                 Ok(runs) => report::print_row(pattern, &runs, options.requests),
                 Err(error) => {
                     println!("{pattern}: FAILED: {error:#}");
-                    program = Program::start(pattern.client)?;
+                    program = ClientProgram::start(pattern.client)?;
                     false
                 }
             };
@@ -69,7 +71,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn measure(pattern: &Pattern, program: &mut Program, sides: &[Side; 2]) -> Result<[Run; 2]> {
+/// Runs a pattern on both brokers, first unmeasured and then measured. Returns Chronik's run and then Kafka's.
+fn measure(pattern: &Pattern, program: &mut ClientProgram, sides: &[Side; 2]) -> Result<[PatternRun; 2]> {
     sides.iter().try_for_each(|side| side.warm_up(pattern, program).context(side.name))?;
     let [chronik, kafka] = sides.each_ref().map(|side| side.measure(pattern, program).context(side.name));
     Ok([chronik?, kafka?])

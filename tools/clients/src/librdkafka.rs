@@ -47,15 +47,18 @@ const KIP_848: &str = " KIP-848";
 /// again if it refreshes its metadata while it deletes them.
 const ALONE: &str = "0033 KIP-848";
 
-/// A build of the test program.
-struct Program {
+/// A build of librdkafka's own test program, `test-runner`.
+struct TestProgram {
+    /// The name under which the results are printed and the logs are kept.
     suite: &'static str,
+    /// The folder of the build. The program is in its subfolder `tests`.
     home: PathBuf,
-    /// The tests choose what they try and expect by the broker's release of Kafka.
+    /// The release of Kafka that the tests take the broker for. It decides which features they try, and what they
+    /// expect.
     kafka_version: &'static str,
 }
 
-impl Program {
+impl TestProgram {
     fn at(home: PathBuf) -> Self {
         Self { suite: NAME, home, kafka_version: "4.0.0" }
     }
@@ -96,7 +99,7 @@ pub(crate) fn install(_client: &str) -> Result<String> {
     Ok(version)
 }
 
-/// Copies the sources into a folder, and prepares their build there.
+/// Copies librdkafka's sources into `folder`, and runs their `configure` script there.
 fn configure(sources: &Path, folder: &Path) -> Result<()> {
     quietly(command("cp", ["-rT"]).arg(sources).arg(folder))?;
     // Cargo unpacks scripts without execute permission.
@@ -110,7 +113,7 @@ fn make(folder: &Path, arguments: &[&str]) -> Result<()> {
 
 /// Runs every test that needs a broker and is not skipped.
 pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
-    let program = Program::at(home());
+    let program = TestProgram::at(home());
     let tests = home().join("tests");
     let listed = fs::read_to_string(tests.join("test.c")).context("the list of tests")?;
     let mut results = Vec::new();
@@ -219,7 +222,13 @@ fn parts_in(source: &str) -> Vec<String> {
 }
 
 /// Runs the test program, with a process for each job.
-fn run_all(jobs: Vec<Job>, program: &Program, scenario: &str, bootstrap: &str, access: &Access) -> Result<Vec<Test>> {
+fn run_all(
+    jobs: Vec<Job>,
+    program: &TestProgram,
+    scenario: &str,
+    bootstrap: &str,
+    access: &Access,
+) -> Result<Vec<Test>> {
     let suite = program.suite;
     let configuration = logs(suite)?.join("test.conf");
     fs::write(&configuration, format!("bootstrap.servers={bootstrap}\n{PROPERTIES}{}", access.properties))?;

@@ -12,7 +12,7 @@ use crate::turns::{BATCH, MB_PER_S, P50, P99, RATE, Turn};
 pub(crate) struct Figures(Value);
 
 impl Figures {
-    /// The figures that the client has measured.
+    /// Extracts the rate, the latencies and the records per batch that the client has measured.
     pub(crate) fn turn(&self) -> Turn {
         [RATE, MB_PER_S, P50, P99, BATCH]
             .into_iter()

@@ -16,8 +16,10 @@ use project::build::SERVER;
 
 use crate::disk;
 
-/// By default, retention is checked every five minutes, and a new group waits for 3 s. A turn is shorter than that.
-pub(crate) const PROMPT: [&str; 2] = ["log.retention.check.interval.ms=500", "group.initial.rebalance.delay.ms=0"];
+/// Broker settings that shorten two delays, which would outlast a measurement. By default, retention is checked every
+/// five minutes, and a new group waits for 3 s.
+pub(crate) const SHORT_DELAYS: [&str; 2] =
+    ["log.retention.check.interval.ms=500", "group.initial.rebalance.delay.ms=0"];
 
 pub(crate) fn nodes_parser() -> impl TypedValueParser<Value = u16> {
     PossibleValuesParser::new(["1", "3"]).try_map(|count| count.parse::<u16>())
@@ -31,7 +33,7 @@ pub(crate) struct Build {
 }
 
 impl Build {
-    /// `shards` applies unless the flags name a number.
+    /// The options that start this server with its flags, and with `shards` shards unless the flags have `--shards`.
     pub(crate) fn options(&self, shards: u32) -> Options {
         let options = Options { arguments: self.flags.clone(), ..Options::default() };
         if self.flags.iter().any(|flag| flag.starts_with("--shards")) { options } else { options.shards(shards) }
@@ -73,17 +75,19 @@ pub(crate) fn kill(cluster: &mut Cluster) {
     let _still_open = poll(Duration::from_secs(5), PAUSE, "the ports are closed", is_closed);
 }
 
-/// A shard creates its journal after its first small writes, and fills it with zeros. No measured time may include that.
+/// Counts the journal files of all brokers. A shard creates its journal after its first small writes, and fills it with
+/// zeros. That would distort a measurement, so callers wait until this count stops growing.
 pub(crate) fn journal_files(cluster: &Cluster) -> usize {
     let of_node = |node| fs::read_dir(cluster.folder().join(format!("data-{node}/journal")));
     (1..=cluster.brokers.len()).flat_map(of_node).flatten().count()
 }
 
-/// What all brokers of a cluster have used.
+/// The CPU time, the written bytes and the sleeps of all brokers of a cluster.
 pub(crate) struct Usage {
     pub cpu_seconds: f64,
     pub written_bytes: f64,
-    /// Each thread has its own count, because a sum would fall when a thread ends.
+    /// The voluntary context switches of each thread, by its folder in /proc. A single sum would fall when a thread
+    /// ends.
     sleeps: BTreeMap<PathBuf, f64>,
 }
 
@@ -105,20 +109,24 @@ impl Usage {
         self
     }
 
-    /// How often a thread gave up its processor to wait.
+    /// How often the brokers' threads have given up their processor to wait.
     pub(crate) fn sleeps(&self) -> f64 {
         self.sleeps.values().sum()
     }
 
+    /// Calls `work`, and returns its result and what the brokers used meanwhile.
     pub(crate) fn during<T>(cluster: &Cluster, work: impl FnOnce() -> Result<T>) -> Result<(T, Self)> {
         let before = Self::so_far(cluster)?;
         Ok((work()?, Self::so_far(cluster)?.since(&before)))
     }
 }
 
-/// [`Process::cpu_seconds`] has steps of 10 ms, which are too coarse for short rounds.
+/// Reads a process's CPU time from its CPU clock. [`Process::cpu_seconds`] has steps of 10 ms, which are too coarse
+/// for short rounds.
 fn exact_cpu_seconds(process: &Process) -> Result<f64> {
-    let (pid, mut clock, mut time) = (process.pid()?.try_into()?, 0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    let pid = process.pid()?.try_into()?;
+    let mut clock = 0;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: each call writes only to the local variable that it is given.
     let is_read =
         unsafe { libc::clock_getcpuclockid(pid, &mut clock) == 0 && libc::clock_gettime(clock, &mut time) == 0 };

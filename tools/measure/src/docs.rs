@@ -144,7 +144,7 @@ pub(crate) fn tables(rows: &[(&Row, &Turns)]) -> String {
         for side in [Side::Kafka, Side::KafkaFlush] {
             remarks.extend(BatchRemark::of(row, turns, side).map(|remark| (short_name(row).to_owned(), remark)));
         }
-        let name = match turns.failed() {
+        let name = match turns.failed_count() {
             0 => short_name(row).to_owned(),
             failed => format!("{} (failed turns: {failed})", short_name(row)),
         };

@@ -25,7 +25,7 @@ use project::build::{self, BENCH};
 use crate::clusters::{Build, Usage, journal_files};
 use crate::counts::Counting;
 use crate::disk;
-use crate::loaded::{Loaded, PORTS, Setup, Work};
+use crate::loaded::{LoadTotals, LoadedCluster, PORTS, Setup};
 use crate::place::Place;
 use crate::shapes::{self, Client, EVERYDAY, FILL_SEGMENTS, Shape};
 use bound::Bound;
@@ -33,20 +33,21 @@ use table::{Outcome, Table};
 
 const TURN: Duration = Duration::from_millis(50);
 const SETTLE_S: f64 = 0.4;
-/// The limits of the unmeasured time of a load with a fixed rate.
+/// The shortest and the longest warm-up of a load with a fixed rate.
 const FIXED_RATE_SETTLE_MIN: Duration = Duration::from_secs(4);
 const FIXED_RATE_SETTLE_MAX: Duration = Duration::from_secs(30);
-/// A side that is further from a fixed rate than this share is falling behind, or catching up.
+/// The fraction by which a side may miss a load's fixed rate. A larger difference prints a warning about overload.
 const RATE_ERROR_MAX: f64 = 0.1;
 /// The name under which the geometric mean of all loads is printed and bounded.
 const MEAN: &str = "mean";
 /// Brokers count as quiet if they write less than this in two turns' time.
 const QUIET_BYTES: f64 = 1e6;
 const QUIET_TRIES: usize = 30;
-/// A round ends early when only this share of the space is left that was free at its start.
-const SPACE_SHARE_MIN: f64 = 0.4;
-/// A load with retention cannot end early. With less space left than this share, its peaks may stop the reuse of segments.
-const REUSE_SHARE_MIN: f64 = 0.25;
+/// A round ends early when the free disk space has fallen to this fraction of what was free at the round's start.
+const FREE_FRACTION_MIN: f64 = 0.4;
+/// A load with retention prints a warning if less than this fraction of the initial free space is left, because a
+/// broker stops reusing segment files on a nearly full disk.
+const FREE_FRACTION_FOR_REUSE_MIN: f64 = 0.25;
 
 /// Arguments of `cargo xtask duel`.
 #[derive(Args)]
@@ -120,7 +121,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Returns the outcomes of OLD and NEW.
+/// Measures both builds once, and returns the figures of OLD and then of NEW. With `is_swapped`, NEW starts first.
 fn round(options: &Options, shape: &'static Shape, folder: &Path, is_swapped: bool) -> Result<[Outcome; 2]> {
     let [first, second] = swapped([&options.old, &options.new], is_swapped);
     let measure_alone = |build| measure(options, shape, folder, [build]).map(|[outcome]| outcome);
@@ -131,7 +132,7 @@ fn round(options: &Options, shape: &'static Shape, folder: &Path, is_swapped: bo
     Ok(swapped(outcomes, is_swapped))
 }
 
-/// Starts the builds beside each other, and measures them in the same time.
+/// Starts a cluster of each build, and measures all these clusters during the same period.
 fn measure<const N: usize>(
     options: &Options,
     shape: &Shape,
@@ -140,30 +141,31 @@ fn measure<const N: usize>(
 ) -> Result<[Outcome; N]> {
     let space = disk::free_bytes(folder)?;
     let flags = options.bench_flags.as_deref().unwrap_or_default();
-    let start = |(build, port)| Loaded::start(build, shape, flags, options.setup, folder, port);
+    let start = |(build, port)| LoadedCluster::start(build, shape, flags, options.setup, folder, port);
     let mut sides = builds.into_iter().zip(PORTS).map(start).collect::<Result<Vec<_>>>()?;
     let rate = shape.rate(options.setup.nodes);
-    let play = |sides: &mut [Loaded], seconds, segments| match shape.has_retention {
+    let run_loads = |sides: &mut [LoadedCluster], seconds, segments| match shape.has_retention {
         true => alternate_until_written(sides, seconds, shape.records_in(segments) as f64),
-        false => alternate(sides, seconds, || Ok(disk::free_bytes(folder)? > space * SPACE_SHARE_MIN)),
+        false => alternate(sides, seconds, || Ok(disk::free_bytes(folder)? > space * FREE_FRACTION_MIN)),
     };
     // Each shard fills a new journal with zeros after its first writes. More shards need longer to get there.
     if rate.is_some() {
         await_journals(&mut sides)?;
     } else {
         for _ in 0..=(options.setup.shards * u32::from(options.setup.nodes)).ilog2() {
-            play(&mut sides, SETTLE_S, 0)?;
+            run_loads(&mut sides, SETTLE_S, 0)?;
             sides.iter().try_for_each(await_quiet)?;
         }
     }
-    play(&mut sides, SETTLE_S, FILL_SEGMENTS)?;
+    run_loads(&mut sides, SETTLE_S, FILL_SEGMENTS)?;
 
-    let begin = |side: &Loaded| options.counts.then(|| Counting::start(&side.cluster)).transpose();
+    let begin = |side: &LoadedCluster| options.counts.then(|| Counting::start(&side.cluster)).transpose();
     let counting = sides.iter().map(begin).collect::<Result<Vec<_>>>()?;
     let before = totals(&mut sides)?;
-    // The partitions roll and delete at about the same time, so a part of a segment would not be typical.
-    play(&mut sides, options.seconds.into(), 1)?;
-    if shape.has_retention && disk::free_bytes(folder)? < space * REUSE_SHARE_MIN {
+    // A load with retention is measured for at least a whole segment of each partition. All partitions roll and delete
+    // at about the same time, so a shorter period could miss that work.
+    run_loads(&mut sides, options.seconds.into(), 1)?;
+    if shape.has_retention && disk::free_bytes(folder)? < space * FREE_FRACTION_FOR_REUSE_MIN {
         eprintln!("{}: the file system is nearly full, so the brokers may have reused fewer segments", shape.name);
     }
     let mut outcomes = std::array::from_fn(|_| Outcome::default());
@@ -180,17 +182,20 @@ fn measure<const N: usize>(
     Ok(outcomes)
 }
 
-fn totals(sides: &mut [Loaded]) -> Result<Vec<Work>> {
-    sides.iter_mut().map(Loaded::work).collect()
+fn totals(sides: &mut [LoadedCluster]) -> Result<Vec<LoadTotals>> {
+    sides.iter_mut().map(LoadedCluster::work).collect()
 }
 
-fn work_since(sides: &mut [Loaded], before: &[Work]) -> Result<Vec<Work>> {
+fn work_since(sides: &mut [LoadedCluster], before: &[LoadTotals]) -> Result<Vec<LoadTotals>> {
     sides.iter_mut().zip(before).map(|(side, before)| side.work()?.since(before)).collect()
 }
 
-/// A load with a fixed rate never lets the brokers get quiet, so this waits until no more journals appear. A shard with
-/// half of another's writes needs twice the time to begin its journal.
-fn await_journals(sides: &mut [Loaded]) -> Result<()> {
+/// Runs a load with a fixed rate until the shards have stopped creating journal files. [`await_quiet`] cannot detect
+/// that, because such a load never pauses.
+///
+/// The wait lasts a little over twice the time until the latest new file, because a shard with half as many writes
+/// needs twice as long to create its journal.
+fn await_journals(sides: &mut [LoadedCluster]) -> Result<()> {
     let started = Instant::now();
     let mut files = 0;
     let mut last_change = Duration::ZERO;
@@ -205,8 +210,9 @@ fn await_journals(sides: &mut [Loaded]) -> Result<()> {
     Ok(())
 }
 
-/// Gives up silently: a build that never stops writing is measured with those writes.
-fn await_quiet(side: &Loaded) -> Result<()> {
+/// Waits until the brokers have almost stopped writing. Gives up without an error after [`QUIET_TRIES`] checks, so a
+/// build that never stops writing is measured with those writes.
+fn await_quiet(side: &LoadedCluster) -> Result<()> {
     for _ in 0..QUIET_TRIES {
         let before = Usage::so_far(&side.cluster)?;
         std::thread::sleep(2 * TURN);
@@ -221,7 +227,8 @@ fn swapped<T>([first, second]: [T; 2], is_swapped: bool) -> [T; 2] {
     if is_swapped { [second, first] } else { [first, second] }
 }
 
-fn alternate(sides: &mut [Loaded], seconds: f64, has_space: impl Fn() -> Result<bool>) -> Result<()> {
+/// Gives the sides their load in short turns for `seconds`, or until `has_space` returns false.
+fn alternate(sides: &mut [LoadedCluster], seconds: f64, has_space: impl Fn() -> Result<bool>) -> Result<()> {
     ensure!(has_space()?, "the file system is too small for this load");
     let started = Instant::now();
     while started.elapsed().as_secs_f64() < seconds && has_space()? {
@@ -233,7 +240,7 @@ fn alternate(sides: &mut [Loaded], seconds: f64, has_space: impl Fn() -> Result<
 }
 
 /// Repeats [`alternate`] until each side has taken `records`.
-fn alternate_until_written(sides: &mut [Loaded], seconds: f64, records: f64) -> Result<()> {
+fn alternate_until_written(sides: &mut [LoadedCluster], seconds: f64, records: f64) -> Result<()> {
     let before = totals(sides)?;
     loop {
         alternate(sides, seconds, || Ok(true))?;

@@ -21,7 +21,7 @@ use crate::{chronik_bench, clusters, disk};
 
 const WARM_UP_S: u64 = 2;
 /// Flags that turn a consumer's load into one that fills its topic quickly.
-const BACKLOG: &str = "--mode produce --concurrency 10000 --linger-ms 5";
+const FILL_BACKLOG: &str = "--mode produce --concurrency 10000 --linger-ms 5";
 
 /// Arguments of `cargo xtask flamegraph`.
 #[derive(Args)]
@@ -92,9 +92,10 @@ fn draw_under_load(draw: &mut Command, options: &Options) -> Result<()> {
         let flags = format!("--replication-factor {nodes} {load} --warm-up 0s --duration {seconds}s");
         chronik_bench::run(&cluster.bootstrap(), &flags)
     };
-    // This creates the topic, so the picture shows steady work. A consumer needs a backlog instead.
+    // A first run creates the topic, so that the flame graph shows only steady work. If the load is a consumer, the
+    // first run writes the backlog that it will read.
     let consumes = load.split([' ', '=']).collect::<Vec<_>>().windows(2).any(|pair| pair == ["--mode", "consume"]);
-    if consumes { bench(&format!("{load} {BACKLOG}"), options.seconds) } else { bench(load, WARM_UP_S) }?;
+    if consumes { bench(&format!("{load} {FILL_BACKLOG}"), options.seconds) } else { bench(load, WARM_UP_S) }?;
     for broker in &cluster.brokers {
         draw.arg(format!("--pid={}", broker.pid()?));
     }

@@ -1,6 +1,7 @@
 //! Runs a Java program that answers each line of its standard input with one line.
 //!
-//! Why one JVM runs all turns of a row on both sides: a new one would spend its turn compiling the client.
+//! Why one JVM runs the load in all rounds and against both brokers: a new JVM would spend the measured time compiling
+//!   the client's code.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};

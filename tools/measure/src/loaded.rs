@@ -1,4 +1,5 @@
-//! A new cluster with a client of its own, which runs only during its turns.
+//! Starts a cluster and a chronik-bench that loads it. Signals pause and resume the client, so that two clusters can
+//! have load in turns.
 //!
 //! Invariants: the client is stopped between turns, and dies with this process. A client with a fixed rate is never
 //!   stopped, because it would make up for the pause in a burst.
@@ -15,16 +16,16 @@ use project::build::BENCH;
 use project::command::command;
 use project::workspace;
 
-use crate::clusters::{self, Build, PROMPT, Usage};
+use crate::clusters::{self, Build, SHORT_DELAYS, Usage};
 use crate::interrupt;
 use crate::shapes::Shape;
 
-/// The first ports of the two sides.
+/// The first port of each of the two clusters that a duel compares.
 pub(crate) const PORTS: [u16; 2] = [27_692, 27_792];
 const PRODUCED: &str = "chronik_produce_records_total";
 const CONSUMER: &str = "--mode end-to-end";
 
-/// What can be combined with every load.
+/// The options for the brokers and the connection, which can be combined with every load.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Setup {
     /// Brokers of each side. Each has a replica of every partition.
@@ -41,18 +42,19 @@ pub(crate) struct Setup {
     pub tls: bool,
 }
 
-/// Totals at one moment, or the difference between two.
-pub(crate) struct Work {
+/// The records that a cluster has handled and the resources that it has used, since its start or between two moments.
+pub(crate) struct LoadTotals {
     /// The time for which the client has run.
     pub seconds: f64,
     pub records: f64,
     pub fetched: f64,
     pub usage: Usage,
-    /// The p50 and the p99 of each second, if the client has a fixed rate. Those of a stopped client would measure its pauses.
+    /// The client's p50 and p99 latency in each second. The list is empty unless the load has a fixed rate: the other
+    /// clients are paused between their turns, and their latencies would include those pauses.
     pub latencies_ms: Vec<(f64, f64)>,
 }
 
-impl Work {
+impl LoadTotals {
     pub(crate) fn since(self, before: &Self) -> Result<Self> {
         ensure!(self.records > before.records, "the brokers have stopped taking records");
         Ok(Self {
@@ -65,16 +67,18 @@ impl Work {
     }
 }
 
-pub(crate) struct Loaded {
+/// A running cluster, and the chronik-bench process that loads it.
+pub(crate) struct LoadedCluster {
     client: Process,
     pub cluster: Cluster,
-    /// Set if the client has a fixed rate.
+    /// When the client was started, if it has a fixed rate and is therefore never paused.
     running_since: Option<Instant>,
+    /// The total length of the turns in which the client was allowed to run.
     in_turns: Duration,
 }
 
-impl Loaded {
-    /// Returns when the first records have arrived. `flags` are further flags of chronik-bench.
+impl LoadedCluster {
+    /// Starts the cluster and the client, and waits for the first records. `flags` are further flags of chronik-bench.
     pub(crate) fn start(
         build: &Build,
         shape: &Shape,
@@ -88,7 +92,7 @@ impl Loaded {
         let secrets = tls.then(|| Secrets::create(&folder)).transpose()?;
         let cluster = Cluster::chronik(&build.server, &folder, port, nodes, |node| {
             let mut options = build.options(shards);
-            options.settings.extend(PROMPT.map(str::to_owned));
+            options.settings.extend(SHORT_DELAYS.map(str::to_owned));
             if let Some((secrets, (_, port))) = secrets.as_ref().zip(ports(port, nodes).find(|(id, _)| *id == node)) {
                 options.settings.push(format!("listeners=SSL://127.0.0.1:{port}"));
                 options.settings.extend(secrets.tls_settings());
@@ -97,7 +101,8 @@ impl Loaded {
             options
         })?;
 
-        // The client stays in its warm-up. Afterwards it would ask for the brokers' counters, which costs them time.
+        // The long warm-up keeps the client from reaching its measured phase, in which it would poll the brokers'
+        // counters and so cost them CPU time.
         let mut load = shape.arguments(nodes);
         load += &format!(" {flags} -b {} --warm-up 60m --replication-factor {nodes}", cluster.bootstrap());
         load += &format!(" --topic-config min.insync.replicas={}", nodes.min(2));
@@ -115,6 +120,7 @@ impl Loaded {
         loaded.turn(Duration::ZERO).map(|()| loaded)
     }
 
+    /// Lets the client run for `length`, and then pauses it unless it has a fixed rate.
     pub(crate) fn turn(&mut self, length: Duration) -> Result<()> {
         let started = Instant::now();
         self.client.signal(libc::SIGCONT)?;
@@ -126,8 +132,8 @@ impl Loaded {
         interrupt::check()
     }
 
-    /// Fails if a process has ended, or a record has failed.
-    pub(crate) fn work(&mut self) -> Result<Work> {
+    /// Returns the totals since the start. Fails if a broker or the client has ended, or if a record has failed.
+    pub(crate) fn work(&mut self) -> Result<LoadTotals> {
         for broker in &mut self.cluster.brokers {
             ensure!(broker.is_running(), "a broker has ended:\n{}", broker.log_tail());
         }
@@ -135,7 +141,7 @@ impl Loaded {
         let is_well = self.client.is_running() && !log.contains("FAILED");
         ensure!(is_well, "the load has failed:\n{}\n{}", self.client.log_tail(), self.cluster.brokers[0].log_tail());
         let metric = |series| self.cluster.metric(series).with_context(|| format!("a broker reports no {series}"));
-        Ok(Work {
+        Ok(LoadTotals {
             seconds: self.running_since.map_or(self.in_turns, |start| start.elapsed()).as_secs_f64(),
             usage: Usage::so_far(&self.cluster)?,
             records: metric(PRODUCED)?,
@@ -145,13 +151,13 @@ impl Loaded {
     }
 }
 
-impl Drop for Loaded {
+impl Drop for LoadedCluster {
     fn drop(&mut self) {
         clusters::kill(&mut self.cluster);
     }
 }
 
-/// Reads a progress line of chronik-bench.
+/// Parses the p50 and the p99 latency from a progress line of chronik-bench.
 fn latencies_ms(line: &str) -> Option<(f64, f64)> {
     let after = |label: &str| line.split_once(label)?.1.split_once(" ms")?.0.parse().ok();
     after(" p50 ").zip(after(" p99 "))

@@ -1,8 +1,10 @@
 //! Measures brokers under load. `cargo xtask` forwards its commands of the same names to this program.
 //!
-//! Map: `table` lists every measurement as a row, and `shapes` has the loads that rows and the `duel` share. `run`
-//!   gives each row a `rig` of brokers, on which its function in `rows` makes `turns`. `stored` keeps those, and `docs`
-//!   shows them.
+//! Map: `table` lists every measurement as a row, and `shapes` has the named loads that the rows and the `duel` share.
+//!   `run` starts a row's brokers (`rig`), and calls the row's function in `rows`. That function returns the measured
+//!   figures (`turns`). `stored` saves the figures, and `docs` writes them into the manual.
+//! Terms: a *side* is a system under test, such as Chronik or Kafka. A *turn* is one run of a load against one side. A
+//!   *round* has one turn of each side.
 //! Not here: the load generator (chronik-bench).
 
 #![expect(unsafe_code, reason = "calls libc and librdkafka directly")]

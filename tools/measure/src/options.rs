@@ -1,6 +1,7 @@
 //! The command line of `cargo xtask measure`.
 //!
-//! Invariants: a row that the options change is not stored, so its name alone says how a stored figure was measured.
+//! Invariants: if an option changes how a row is measured, the result is not stored. So the name of a stored row says
+//!   exactly how its figures were measured.
 
 use anyhow::{Result, ensure};
 use clap::{Args, value_parser};
@@ -30,12 +31,13 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=1024))]
     pub gib: u64,
     #[command(flatten)]
-    pub changes: Changes,
+    pub changes: RowChanges,
 }
 
+// The options that override the table's values for the chosen rows. A doc comment here would change `--help`.
 #[derive(Args, Default, PartialEq)]
 #[command(next_help_heading = "Changes of the rows, whose results are then printed and not stored")]
-pub(crate) struct Changes {
+pub(crate) struct RowChanges {
     /// Measured rounds. Each side has one turn in each.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     rounds: Option<u32>,
@@ -72,13 +74,15 @@ pub(crate) struct Changes {
 }
 
 impl Options {
-    pub(crate) fn stores(&self) -> bool {
-        !self.no_store && self.changes == Changes::default()
+    /// Whether this run saves its results in the repository.
+    pub(crate) fn stores_results(&self) -> bool {
+        !self.no_store && self.changes == RowChanges::default()
     }
 }
 
-impl Changes {
-    /// Fails if the row would ignore a change of its brokers or its load.
+impl RowChanges {
+    /// Overrides the row's values with these options. Fails if the row would ignore an option for its brokers or its
+    /// load.
     pub(crate) fn apply(&self, row: &mut Row) -> Result<()> {
         let Row { name, setup, method, .. } = row;
         let is_load = matches!(method, Method::Load(_));

@@ -1,7 +1,8 @@
-//! What a row is measured on: the running brokers of its sides, which take turns.
+//! Starts the brokers of all systems that a measurement compares, and gives the load to one system after the other.
 //!
-//! Invariants: all sides run all the time on one file system, and only one has load at a time. The turns go A B, B A,
-//!   A B and so on, so that a drift favours no side. A failed turn leaves a gap, and the rounds go on.
+//! Invariants: all sides run all the time on one file system, and only one has load at a time. The order of the
+//!   sides is reversed in every other round, so that a drift in the machine's speed favours no side. A failed turn is
+//!   recorded without figures, and the rounds go on.
 
 mod brokers;
 mod warm;
@@ -14,22 +15,24 @@ pub(crate) use brokers::Brokers;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::disk::{self, Mounted};
-use crate::options::{Changes, Options};
+use crate::options::{Options, RowChanges};
 use crate::table::{Row, Setup};
 use crate::turns::{Side, Turn, Turns};
 
-pub(crate) struct Running {
+/// The running brokers of all sides of a [`Setup`], and the file system that they share.
+pub(crate) struct RunningSides {
     pub setup: Setup,
     pub folder: PathBuf,
     pub brokers: BTreeMap<Side, Brokers>,
+    /// Whether Kafka has been warmed up for an earlier row, so that its JVM has compiled the common code.
     is_kafka_warm: bool,
     /// The cores that this process had before the setup restricted them.
     cores: CpuSet,
-    /// Dropped after the brokers.
+    /// Unmounts the brokers' file system when it is dropped. It is the last field, so that the brokers end first.
     _mounted: Option<Mounted>,
 }
 
-impl Running {
+impl RunningSides {
     pub(crate) fn start(setup: &Setup, options: &Options) -> Result<Self> {
         let folder = disk::folder("measure")?;
         let _mounted = setup.disk.map(|disk| disk.mount(&folder, options.gib)).transpose()?;
@@ -37,7 +40,8 @@ impl Running {
         let mut running =
             Self { setup: setup.clone(), folder, brokers: BTreeMap::new(), is_kafka_warm: false, cores, _mounted };
         let mut load_cores = cores;
-        // A process inherits the cores that its parent has at that moment.
+        // A child inherits this process's CPU affinity. So this process moves to the brokers' core while it starts
+        // them, and then to the cores of the load.
         if let Some(first) = (0..CpuSet::MAX_CPU).find(|core| setup.is_on_one_core && cores.is_set(*core)) {
             ensure!(cores.count() > 1, "this row needs a second core for the load");
             let mut broker_cores = CpuSet::new();
@@ -55,55 +59,61 @@ impl Running {
         Ok(running)
     }
 
-    /// The brokers that serve a side.
-    pub(crate) fn of(&mut self, side: Side) -> Result<&mut Brokers> {
+    /// Returns the brokers that serve `side`, and notes in them that this side now has the load.
+    pub(crate) fn brokers_of(&mut self, side: Side) -> Result<&mut Brokers> {
         let brokers = self.brokers.get_mut(&served_by(side)).context("this side has no brokers")?;
         brokers.side = side;
         Ok(brokers)
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningSides {
     fn drop(&mut self) {
         let _restored = sched_setaffinity(None, &self.cores);
     }
 }
 
-/// One Kafka serves two sides, because `flush.messages` is a topic config.
+/// The side whose brokers `side` uses. The flushing Kafka uses the brokers of the ordinary Kafka, because the two
+/// differ only in the topic config `flush.messages`.
 fn served_by(side: Side) -> Side {
     if side == Side::KafkaFlush { Side::Kafka } else { side }
 }
 
+/// All that the function of a row needs: the row, the user's options, and the running brokers.
 pub(crate) struct Rig<'a> {
     pub row: &'a Row,
-    pub changes: &'a Changes,
-    pub running: &'a mut Running,
-    /// How Kafka was warmed for this row.
-    pub note: String,
+    pub changes: &'a RowChanges,
+    pub running: &'a mut RunningSides,
+    /// A sentence for the docs that says how Kafka was warmed up for this row.
+    pub warm_up_note: String,
 }
 
 impl Rig<'_> {
-    /// A size after `--percent`.
+    /// Scales the size `full` by the option `--percent`.
     pub(crate) fn scaled(&self, full: u32) -> u32 {
         (f64::from(full) * f64::from(self.changes.percent.unwrap_or(100)) / 100.0).ceil() as u32
     }
 
-    /// Warms the sides with `turn`, and then measures it.
+    /// Runs `turn` on each side until that side is warm, and then runs the measured rounds with it.
     pub(crate) fn compare(&mut self, mut turn: impl FnMut(&mut Brokers) -> Result<Turn>) -> Result<Turns> {
         self.warm(&mut turn)?;
         Ok(self.rounds(turn))
     }
 
+    /// Runs the measured rounds without a warm-up. In each round, `turn` is called with the brokers of each side.
     pub(crate) fn rounds(&mut self, mut turn: impl FnMut(&mut Brokers) -> Result<Turn>) -> Turns {
-        take_turns(self.row, self.row.setup.sides.iter().copied().collect(), |side| turn(self.running.of(side)?))
+        take_turns(self.row, self.row.setup.sides.iter().copied().collect(), |side| {
+            turn(self.running.brokers_of(side)?)
+        })
     }
 
-    /// The rounds of a row that starts its own brokers.
-    pub(crate) fn alone(&self, mut turn: impl FnMut() -> Result<Turn>) -> Turns {
+    /// Runs the rounds of a row whose `turn` starts its own brokers. The figures count as Chronik's.
+    pub(crate) fn rounds_with_own_brokers(&self, mut turn: impl FnMut() -> Result<Turn>) -> Turns {
         take_turns(self.row, vec![Side::Chronik], |_| turn())
     }
 }
 
+/// Calls `turn` for each of the `sides` in each of the row's rounds, and collects the figures.
 pub(crate) fn take_turns(row: &Row, mut sides: Vec<Side>, mut turn: impl FnMut(Side) -> Result<Turn>) -> Turns {
     let mut turns = Turns::default();
     for round in 1..=row.rounds {
@@ -115,7 +125,7 @@ pub(crate) fn take_turns(row: &Row, mut sides: Vec<Side>, mut turn: impl FnMut(S
     turns
 }
 
-/// Prints the outcome of a turn.
+/// Prints the figures or the error of one run of the load. Returns the figures, which are empty after an error.
 fn report(row: &Row, round: &str, side: Side, outcome: Result<Turn>) -> Turn {
     let text = outcome.as_ref().map_or_else(|error| format!("  FAILED: {error:#}"), Turn::to_string);
     println!("{}, {round}, {:<11}{text}", row.name, side.name());
@@ -136,7 +146,7 @@ mod tests {
             Ok(Turn::from_json(&serde_json::json!({ "pair": [1, order.len()] })))
         });
         assert_eq!(order, [Chronik, Kafka, Kafka, Chronik, Chronik, Kafka]);
-        assert_eq!(turns.failed(), 1);
+        assert_eq!(turns.failed_count(), 1);
         assert_eq!(turns.0[&Kafka][1].0["pair.1"], 3.0);
     }
 }

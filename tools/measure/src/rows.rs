@@ -1,4 +1,4 @@
-//! The functions behind the rows of the table. Each says what happens in a turn.
+//! The functions that measure the rows of the table of measurements. Each defines one run of a load against one side.
 
 pub(crate) mod acls;
 pub(crate) mod connections;
@@ -14,8 +14,9 @@ use std::thread;
 
 use anyhow::{Result, anyhow};
 
-/// Runs `load` on another thread. `observe` gets a function that says whether the load still runs.
-fn beside<L: Send, T>(
+/// Runs `load` on another thread while `observe` runs on this one, and returns both results. `observe` gets a function
+/// that says whether the load still runs.
+fn observe_during<L: Send, T>(
     load: impl FnOnce() -> Result<L> + Send,
     observe: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T>,
 ) -> Result<(L, T)> {

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use project::build::{self, BENCH, COMMAND, SERVER};
 
 use crate::options::Options;
-use crate::rig::{Rig, Running};
+use crate::rig::{Rig, RunningSides};
 use crate::stored::{self, Origin};
 use crate::table::{self, Method, Row};
 use crate::turns::Turn;
@@ -28,7 +28,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     rows.iter_mut().try_for_each(|row| options.changes.apply(row))?;
     let mut programs = vec![SERVER, BENCH];
     programs.extend(rows.iter().any(|row| row.needs_command).then_some(COMMAND));
-    let stores = options.stores() && rows.iter().any(|row| row.is_published);
+    let stores = options.stores_results() && rows.iter().any(|row| row.is_published);
     let origin = if stores { Some(Origin::build(&programs)?) } else { build::binaries(&programs).map(|()| None)? };
 
     let mut running = None;
@@ -45,23 +45,26 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Rows with the same setup share the `running` brokers, because a new Kafka needs minutes to get warm.
-fn measure(row: &Row, options: &Options, running: &mut Option<Running>, origin: Option<&Origin>) -> Result<()> {
-    let kept = running.take().filter(|running| running.setup == row.setup);
-    let running = running.insert(kept.map_or_else(|| Running::start(&row.setup, options), Ok)?);
-    let mut rig = Rig { row, changes: &options.changes, running, note: String::new() };
+/// Measures and prints one row, and stores its result if there is an `origin`.
+///
+/// The `running` brokers of the previous row are reused if both rows have the same setup, because a new Kafka needs
+/// minutes to warm up.
+fn measure(row: &Row, options: &Options, running: &mut Option<RunningSides>, origin: Option<&Origin>) -> Result<()> {
+    let reusable = running.take().filter(|running| running.setup == row.setup);
+    let running = running.insert(reusable.map_or_else(|| RunningSides::start(&row.setup, options), Ok)?);
+    let mut rig = Rig { row, changes: &options.changes, running, warm_up_note: String::new() };
     let turns = match row.method {
         Method::Load(shape) => rows::load::measure(&mut rig, shape)?,
         Method::OnRig(measure) => measure(&mut rig)?,
-        Method::Alone(measure) => rig.alone(|| measure().map(|figures| Turn::from_json(&figures))),
+        Method::Alone(measure) => rig.rounds_with_own_brokers(|| measure().map(|figures| Turn::from_json(&figures))),
     };
     println!("\n{}", docs::tables(&[(row, &turns)]));
-    ensure!(turns.failed() < turns.0.values().flatten().count(), "no turn has succeeded");
+    ensure!(turns.failed_count() < turns.0.values().flatten().count(), "no turn has succeeded");
     if let Some(origin) = origin {
-        let origin = Origin { storage: disk::describe(row.setup.disk)?, note: rig.note, ..origin.clone() };
+        let origin = Origin { storage: disk::describe(row.setup.disk)?, note: rig.warm_up_note, ..origin.clone() };
         stored::put(&row.name, origin, turns.clone())?;
         docs::write()?;
     }
-    ensure!(turns.failed() == 0, "some turns failed: see above");
+    ensure!(turns.failed_count() == 0, "some turns failed: see above");
     row.goal.map_or(Ok(()), |goal| goal.check(&turns))
 }

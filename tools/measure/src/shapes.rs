@@ -5,24 +5,26 @@
 use anyhow::{Result, ensure};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
-/// What sends the records, with its arguments beyond topic, record size, rate and duration.
+/// The client that sends a load's records, with its arguments other than topic, record size, rate and duration.
 #[derive(Clone, Copy)]
 pub(crate) enum Client {
+    /// chronik-bench with these flags.
     Bench(&'static str),
     /// chronik-bench's raw client with a full window, or at a fixed rate on one connection. The floor imitates it.
     Raw(Window),
-    /// The workload of the same name that is built into chronik-bench.
+    /// chronik-bench's built-in workload that has the load's name. Its file is in `benches/`.
     Workload,
 }
 
+/// How much the raw client keeps in flight.
 #[derive(Clone, Copy)]
 pub(crate) struct Window {
     pub connections: u64,
-    /// In flight on each connection.
+    /// The requests in flight on each connection.
     pub requests: u64,
-    /// In each request.
+    /// The batches in each request.
     pub batches: u64,
-    /// In each batch.
+    /// The records in each batch.
     pub records: u64,
 }
 
@@ -36,6 +38,7 @@ impl Window {
     }
 }
 
+/// A named load: its client, its records, its topic and its rate.
 pub(crate) struct Shape {
     pub name: &'static str,
     pub about: &'static str,
@@ -44,14 +47,15 @@ pub(crate) struct Shape {
     pub partitions: i32,
     /// A fixed number of records per second, on one broker and on three.
     pub rates: Option<[u64; 2]>,
-    /// The topic is full, and retention deletes as much as the load writes.
+    /// Whether the topic is full, so that retention deletes as much as the load writes.
     pub has_retention: bool,
 }
 
 /// The client's queue is long enough to fill every batch, and short enough to drain soon after a turn.
 const FIVE_BATCHES: Client = Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
 
-/// The loads of ordinary applications: fixed rates, with keys or compression, and groups that consume.
+/// The names of the loads that imitate ordinary applications. They have fixed rates, keys or compression, and consumer
+/// groups.
 pub(crate) const EVERYDAY: &str = "keyed,logs-lz4,logs-zstd,fan-out,fleet";
 
 #[rustfmt::skip]
@@ -169,7 +173,8 @@ pub(crate) static SHAPES: &[Shape] = &[
 const KEYED: Shape = workload("keyed", "8 producers with keys, and a group", 1000, 100, 4_000);
 const FAN_OUT: Shape = workload("fan-out", "2 producers with keys, and 8 groups", 1000, 24, 1_000);
 
-/// A test compares the numbers with those of the workload's file.
+/// The load that runs chronik-bench's built-in workload `name`. The numbers repeat those of the workload's file in
+/// `benches/`, and a test checks that they agree.
 const fn workload(name: &'static str, about: &'static str, record_bytes: u64, partitions: i32, rate: u64) -> Shape {
     Shape {
         name,
@@ -185,7 +190,8 @@ const fn workload(name: &'static str, about: &'static str, record_bytes: u64, pa
 /// The segments of a load with retention are small, so that some are deleted in every turn.
 const SEGMENT_BYTES: u64 = 16_777_216;
 const RETENTION: [(&str, &str); 2] = [("segment.bytes", "16777216"), ("retention.bytes", "16777216")];
-/// After this many segments of each partition, the space of deleted segments is in use again.
+/// The segments that are written to each partition before a load with retention is measured. By then the broker reuses
+/// the space of deleted segments.
 pub(crate) const FILL_SEGMENTS: u64 = 4;
 
 /// Parses the name of a load.
@@ -194,7 +200,8 @@ pub(crate) fn parser() -> impl TypedValueParser<Value = &'static Shape> {
     PossibleValuesParser::new(names).map(|name| Shape::named(&name))
 }
 
-/// Checks flags that a user adds to a load. The figures are computed from the load's own size, rate and topic.
+/// Parses `--bench-flags`. Refuses flags that change the record size, the rate or the topic, because the figures are
+/// computed from the load's own values for those.
 pub(crate) fn further_flags(flags: &str) -> Result<String> {
     const FIXED: [&str; 7] =
         ["--message-size", "--payload-file", "--rate", "--partitions", "--topic", "--topics", "--workload"];
@@ -229,7 +236,7 @@ impl Shape {
         if self.has_retention { &RETENTION } else { &[] }
     }
 
-    /// The records that fill so many small segments of every partition.
+    /// The number of records that fill `segments` segments of [`SEGMENT_BYTES`] in every partition.
     pub(crate) fn records_in(&self, segments: u64) -> u64 {
         segments * SEGMENT_BYTES * self.partitions as u64 / self.record_bytes
     }

@@ -28,25 +28,26 @@ use project::workspace;
 
 use crate::{disk, interrupt};
 use churn::Churn;
-use verdict::{RESOURCES, Sample, Thirds};
+use verdict::{MediansOfThirds, RESOURCES, Sample};
 
 const PORT: u16 = 23_892;
 const BROKERS: u16 = 3;
 const SHARDS: u32 = 8;
 const MEMORY_MIB: usize = 1024;
 /// The time from the start of one round to that of the next, unless the round takes longer.
-const PERIOD: Duration = Duration::from_secs(25);
-/// The brokers rest at least so long before a sample, so that a late round does not leave them fuller than another.
+const ROUND_PERIOD: Duration = Duration::from_secs(25);
+/// The shortest pause between the end of a round and the sample of the brokers' resources. Without it, the sample after
+/// a slow round would include resources that the brokers are about to release.
 const REST_MIN: Duration = Duration::from_secs(3);
 /// How long a client waits for anything.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// With fewer rounds, a third has no meaningful median.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The fewest rounds of a run. The verdict compares the medians of the run's thirds, and each needs several samples.
 const ROUNDS_MIN: usize = 9;
-/// The run goes on after a failed round, because its samples are still of use.
+/// The number of failed rounds that ends a run. The run goes on after fewer, because its samples can still show a leak.
 const FAILURES_MAX: usize = 10;
 
-/// Housekeeping that would normally take a week happens within minutes.
-const SHORT_LIVES: [&str; 15] = [
+/// Broker settings with which expiry, retention and compaction happen within minutes, instead of within a week.
+const QUICK_HOUSEKEEPING: [&str; 15] = [
     "delete.topic.undo.ms=20000",
     "group.initial.rebalance.delay.ms=0",
     "log.cleaner.delete.retention.ms=30000",
@@ -63,8 +64,9 @@ const SHORT_LIVES: [&str; 15] = [
     "producer.id.expiration.ms=180000",
     "transactional.id.expiration.ms=180000",
 ];
-/// Keeps the load light, and keeps a busy machine from looking like a failed broker.
-const CALM: [&str; 6] = [
+/// Broker settings with few internal partitions, which keep the load light, and with long timeouts, so that a broker on
+/// a busy machine is not taken for a failed one.
+const TOLERANT_SETTINGS: [&str; 6] = [
     "broker.heartbeat.interval.ms=1000",
     "broker.session.timeout.ms=30000",
     "offsets.commit.timeout.ms=30000",
@@ -87,7 +89,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     interrupt::catch();
     build::binaries(&[SERVER, BENCH, COMMAND])?;
     let of_node = |node: i32| {
-        let options = broker::Options::with(&[&SHORT_LIVES[..], &CALM].concat()).shards(SHARDS);
+        let options = broker::Options::with(&[&QUICK_HOUSEKEEPING[..], &TOLERANT_SETTINGS].concat()).shards(SHARDS);
         cgroups[node as usize - 1].confine(options)
     };
     let mut cluster = Cluster::chronik(&SERVER.path(), &disk::folder("soak")?, PORT, BROKERS, of_node)?;
@@ -105,7 +107,9 @@ fn soak(cluster: &mut Cluster, duration: Duration, results: &Path) -> Result<()>
     writeln!(file, "seconds\tbroker\t{}", RESOURCES.map(|resource| resource.name).join("\t"))?;
     let mut churn = Churn::start(cluster.bootstrap())?;
     let mut samples = vec![Vec::<Sample>::new(); cluster.brokers.len()];
-    let (started, mut rounds, mut faults) = (Instant::now(), 0, Vec::new());
+    let started = Instant::now();
+    let mut rounds = 0;
+    let mut faults = Vec::new();
     while (started.elapsed() < duration || rounds < ROUNDS_MIN) && faults.len() < FAILURES_MAX {
         let round_started = Instant::now();
         rounds += 1;
@@ -117,7 +121,7 @@ fn soak(cluster: &mut Cluster, duration: Duration, results: &Path) -> Result<()>
             }
         }
         interrupt::check()?;
-        std::thread::sleep(PERIOD.saturating_sub(round_started.elapsed()).max(REST_MIN));
+        std::thread::sleep(ROUND_PERIOD.saturating_sub(round_started.elapsed()).max(REST_MIN));
         let folder = cluster.folder().to_owned();
         for ((node, broker), samples) in (1..).zip(&mut cluster.brokers).zip(&mut samples) {
             ensure!(broker.is_running(), "broker {node} has ended:\n{}", broker.log_tail());
@@ -128,7 +132,7 @@ fn soak(cluster: &mut Cluster, duration: Duration, results: &Path) -> Result<()>
         }
     }
     for (node, samples) in (1..).zip(&samples) {
-        let thirds = Thirds::of(samples);
+        let thirds = MediansOfThirds::of(samples);
         println!("\nbroker {node}\n{thirds}");
         faults.extend(thirds.grown().map(|resource| format!("{resource} grew on broker {node}")));
     }

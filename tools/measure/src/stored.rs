@@ -17,6 +17,7 @@ use crate::turns::Turns;
 const FILE: &str = "bench-results/rows.jsonl";
 const CANNOT_STORE: &str = "cannot store the figures (--no-store only prints them)";
 
+/// The saved result of one row of the table of measurements.
 #[derive(Deserialize, Serialize)]
 pub(crate) struct StoredRow {
     pub row: String,
@@ -24,6 +25,7 @@ pub(crate) struct StoredRow {
     pub turns: Turns,
 }
 
+/// The commit and the machine that a result was measured on.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct Origin {
     pub commit: String,
@@ -32,14 +34,15 @@ pub(crate) struct Origin {
     pub cores: usize,
     pub memory_gib: u64,
     pub kernel: String,
-    /// The file system and the disk.
+    /// A description of the file system and the disk that had the brokers' data.
     pub storage: String,
-    /// Whole sentences for the docs, such as how Kafka was warmed.
+    /// A remark that the docs print below the row's table, such as how Kafka was warmed up. It has whole sentences.
     pub note: String,
 }
 
 impl Origin {
-    /// Builds the programs in the profile `dist`. The tree may change afterwards.
+    /// Builds the programs in the Cargo profile `dist`, and notes the commit and the machine. The working tree must be
+    /// clean during the build, and may be edited while the measurement runs.
     pub(crate) fn build(programs: &[Binary]) -> Result<Self> {
         if let Some(program) = programs.iter().find(|program| program.is_prebuilt_outside_dist()) {
             bail!("{CANNOT_STORE}: {} names no program in a folder `dist`", program.variable);
@@ -50,11 +53,11 @@ impl Origin {
         ensure!(clean_commit()? == commit, "{CANNOT_STORE}: the commit has changed during the build");
         Ok(Self {
             commit,
-            date: printed("date", "-u +%FT%TZ")?,
-            cpu: field("/proc/cpuinfo", "model name")?,
+            date: stdout_of("date", "-u +%FT%TZ")?,
+            cpu: proc_field("/proc/cpuinfo", "model name")?,
             cores: std::thread::available_parallelism()?.get(),
-            memory_gib: field("/proc/meminfo", "MemTotal")?.trim_end_matches(" kB").parse::<u64>()? >> 20,
-            kernel: printed("uname", "-r")?,
+            memory_gib: proc_field("/proc/meminfo", "MemTotal")?.trim_end_matches(" kB").parse::<u64>()? >> 20,
+            kernel: stdout_of("uname", "-r")?,
             ..Self::default()
         })
     }
@@ -62,16 +65,17 @@ impl Origin {
 
 /// Returns the current commit. Fails if the tree has changes, except in the results and the files that show them.
 fn clean_commit() -> Result<String> {
-    let changes = printed("git", &format!("status --porcelain -- . :!bench-results :!*.md :!{CHART}"))?;
+    let changes = stdout_of("git", &format!("status --porcelain -- . :!bench-results :!*.md :!{CHART}"))?;
     ensure!(changes.is_empty(), "{CANNOT_STORE}: the tree has changes, and a result must name its commit");
-    printed("git", "rev-parse HEAD")
+    stdout_of("git", "rev-parse HEAD")
 }
 
-fn printed(program: &str, arguments: &str) -> Result<String> {
+fn stdout_of(program: &str, arguments: &str) -> Result<String> {
     Ok(output(&mut command(program, arguments.split(' ')))?.trim().to_owned())
 }
 
-fn field(file: &str, name: &str) -> Result<String> {
+/// The value in the line `name: value` of a file in /proc. It is empty if there is no such line.
+fn proc_field(file: &str, name: &str) -> Result<String> {
     let text = fs::read_to_string(file)?;
     let value = text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
     Ok(value.trim_start_matches([' ', '\t', ':']).to_owned())
@@ -81,7 +85,7 @@ pub(crate) fn all() -> Result<Vec<StoredRow>> {
     workspace::read(FILE)?.lines().map(|line| serde_json::from_str(line).context(FILE)).collect()
 }
 
-/// Replaces the row's earlier result. The other lines stay as they are, to the last digit.
+/// Saves a row's result in place of its earlier one. The other rows' lines are copied as text, so their digits stay.
 pub(crate) fn put(row: &str, origin: Origin, turns: Turns) -> Result<()> {
     let text = workspace::read(FILE)?;
     let new = serde_json::to_string(&StoredRow { row: row.to_owned(), origin, turns })?;

@@ -1,4 +1,4 @@
-//! What a row of the table of measurements consists of, and how rows are chosen. `sections` has the table itself.
+//! The types of the table of measurements, and the choice of rows by name. The module `sections` has the table itself.
 
 mod sections;
 
@@ -13,26 +13,28 @@ use crate::rig::Rig;
 use crate::shapes::Shape;
 use crate::turns::{Figure, Side, Turns};
 
+/// Related measurements, which have a common name on the command line and a common heading in the docs.
 pub(crate) struct Section {
     pub name: &'static str,
     pub title: &'static str,
     /// A paragraph that the docs print above the section's tables. It describes the method, and states no result.
     pub introduction: &'static str,
-    /// The page that shows the section. Without one, its results are only printed.
+    /// The path of the page that shows the section. If it is `None`, the results are printed and not stored.
     pub page: Option<&'static str>,
     pub rows: Vec<Row>,
 }
 
+/// One measurement: its brokers, its load, and the figures that the docs show.
 pub(crate) struct Row {
-    /// `section/row`, which is also the key of the stored result.
+    /// The row's name in the form `section/row`. It is also the key of the stored result.
     pub name: String,
     pub about: &'static str,
     pub setup: Setup,
     pub method: Method,
     pub rounds: u32,
-    /// The measured time of a turn, unless the method has a fixed amount of work.
+    /// How long each run of the load is measured. A method with a fixed amount of work ignores this.
     pub seconds: u32,
-    /// The figures that the docs show. If there are none, all are shown under their keys.
+    /// The figures that the docs show for this row. If the list is empty, they show every figure under its key.
     pub shown: Vec<Figure<'static>>,
     pub goal: Option<Goal>,
     /// Whether the row runs the program `chronik`.
@@ -44,25 +46,27 @@ pub(crate) struct Row {
     pub has_real_producer: bool,
 }
 
+/// How a row is measured.
 #[derive(Clone, Copy)]
 pub(crate) enum Method {
-    /// A named load. All such rows have the same figures.
+    /// Runs one of the named loads of `shapes`. All rows with this method report the same set of figures.
     Load(&'static Shape),
+    /// Calls a function that runs all rounds, on the brokers that the row's [`Setup`] describes.
     OnRig(fn(&mut Rig) -> Result<Turns>),
-    /// A function that starts its own brokers, and returns the figures of one round.
+    /// Calls a function once for each round. The function starts its own brokers, and returns its figures as JSON.
     Alone(fn() -> Result<Value>),
 }
 
 /// The brokers that are started for a row.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Setup {
-    /// Empty if the row starts its own brokers.
+    /// The systems under test. The set is empty if the row's function starts its own brokers.
     pub sides: BTreeSet<Side>,
-    /// `None` stands for the file system of the build folder.
+    /// The file system to make for the brokers' data. With `None`, the data lies in cargo's build folder.
     pub disk: Option<Disk>,
     pub nodes: u16,
     pub shards: u32,
-    /// Settings of all sides but the baseline.
+    /// Broker settings in the form `name=value`. Every side gets them, except the baseline.
     pub settings: &'static [&'static str],
     /// The security protocol of a second listener, which the load uses.
     pub protocol: Option<&'static str>,
@@ -72,10 +76,11 @@ pub(crate) struct Setup {
     pub is_without_io_uring: bool,
 }
 
-/// The highest median that a figure of Chronik may have, alone or over that of another side.
+/// An upper limit for the median of one of Chronik's figures. A row that exceeds the limit fails the command.
 #[derive(Clone, Copy)]
 pub(crate) struct Goal {
     figure: Figure<'static>,
+    /// If this is set, the limit applies to Chronik's figure divided by that of this side.
     over: Option<Side>,
     max: f64,
 }
@@ -91,7 +96,8 @@ impl Goal {
     }
 }
 
-/// The named rows, and those of the named sections. Without names, these are all rows that the docs show.
+/// Returns the rows that `names` name, directly or by their section. Without names, returns all rows that the docs
+/// show.
 pub(crate) fn select(names: &[String]) -> Result<Vec<Row>> {
     let mut rows = Vec::from_iter(sections().into_iter().flat_map(|section| section.rows));
     let matches = |row: &Row, name: &String| row.name == *name || row.name.starts_with(&format!("{name}/"));

@@ -63,7 +63,7 @@ impl Topics {
         Ok(())
     }
 
-    /// The number of brokers that take partitions.
+    /// The number of brokers that this broker lists in its Metadata response.
     pub(crate) fn broker_count(&mut self) -> Result<usize> {
         Ok(self.0.ask(&MetadataRequest::default().with_topics(Some(Vec::new())), 4)?.brokers.len())
     }

@@ -12,7 +12,7 @@ use clap::Args;
 
 use crate::chronik_bench;
 use crate::clusters::Build;
-use crate::loaded::{Loaded, PORTS, Setup};
+use crate::loaded::{LoadedCluster, PORTS, Setup};
 use crate::place::Place;
 use crate::shapes::{Client, Shape};
 
@@ -61,7 +61,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 fn train(options: &Options, shape: &Shape, setup: Setup, folder: &Path) -> Result<()> {
-    let mut loaded = Loaded::start(&options.server, shape, "", setup, folder, PORTS[0])?;
+    let mut loaded = LoadedCluster::start(&options.server, shape, "", setup, folder, PORTS[0])?;
     let mut work = loaded.work()?;
     while work.records * (shape.record_bytes as f64) < BYTES_MAX
         && (shape.has_retention || work.seconds < options.seconds)

@@ -1,4 +1,4 @@
-//! The result of every row: the figures of each side's turns.
+//! The result of a measurement: the figures that each system under test has reached in each run of the load.
 //!
 //! A *side* is a system under test. A *turn* is one load against one side, and a *round* has one turn of each side.
 //! Why a ratio is taken within a round: the speed of a shared machine changes from one round to the next.
@@ -27,21 +27,28 @@ impl<'a> Figure<'a> {
     }
 }
 
-/// Under a load of commits, rebalances or transactions, each of those counts as a record.
+/// The number of records per second. If a load consists of commits, rebalances or transactions, it counts those.
 pub(crate) const RATE: Figure = Figure::new("msgs_per_s", "records/s");
 pub(crate) const MB_PER_S: Figure = Figure::new("mb_per_s", "MB/s");
 pub(crate) const P50: Figure = Figure::new("p50_ms", "p50, ms");
 pub(crate) const P99: Figure = Figure::new("p99_ms", "p99, ms");
+/// The brokers' CPU time for each GB of record values.
 pub(crate) const CPU: Figure = Figure::new("cpu_s_per_gb", "CPU, s/GB");
+/// The brokers' CPU time for each record, commit, rebalance or transaction.
 pub(crate) const CPU_EACH: Figure = Figure::new("cpu_us_each", "CPU for each, µs");
 /// The bytes that a replica writes for each byte of record values.
 pub(crate) const WRITTEN: Figure = Figure::new("write_amplification", "bytes written");
+/// How often in a second the brokers' threads give up their processor to wait.
 pub(crate) const SLEEPS: Figure = Figure::new("sleeps_per_s", "sleeps/s");
+/// The mean number of records in the batches that the producers have sent.
 pub(crate) const BATCH: Figure = Figure::new("records_per_batch", "records in a batch");
 pub(crate) const COMMIT_P50: Figure = Figure::new("commit_p50_ms", "p50 of the commit, ms");
+/// The longest time for which the clients made no progress after a leader failed.
 pub(crate) const PAUSE: Figure = Figure::new("gap_ms", "pause, ms");
+/// The broker's memory for each idle connection.
 pub(crate) const KIB_EACH: Figure = Figure::new("kib_each", "memory of each, KiB");
 
+/// A system under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Side {
@@ -63,12 +70,13 @@ impl Side {
     }
 }
 
-/// The values of figures, by their keys. A failed turn has none.
+/// The figures of one run of a load against one side, by their keys. The map is empty if the run has failed.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct Turn(pub BTreeMap<String, f64>);
 
 impl Turn {
-    /// Takes every number. The key of a nested one is its path, such as `lag.p99` or `pair.0`.
+    /// Makes a figure of every number in the JSON. The key of a nested number is its path, such as `lag.p99` or
+    /// `pair.0`.
     pub(crate) fn from_json(figures: &Value) -> Self {
         Self::default().with_json("", figures)
     }
@@ -82,7 +90,7 @@ impl Turn {
         }
     }
 
-    /// Leaves out a value that is missing, or that was divided by zero.
+    /// Adds a figure to the turn, unless its value is `None` or not finite, as after a division by zero.
     pub(crate) fn with(mut self, Figure { key, .. }: Figure, value: impl Into<Option<f64>>) -> Self {
         self.0.extend(value.into().filter(|value| value.is_finite()).map(|value| (key.to_owned(), value)));
         self
@@ -99,11 +107,12 @@ impl fmt::Display for Turn {
     }
 }
 
-/// Each side's turns, in the order of the rounds.
+/// The whole result of a row: for each side, the figures of its runs, in the order of the rounds.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct Turns(pub BTreeMap<Side, Vec<Turn>>);
 
 impl Turns {
+    /// The median, the lowest and the highest value of a side's figure over the rounds.
     pub(crate) fn spread(&self, side: Side, figure: Figure) -> Option<Spread> {
         Spread::of(self.0.get(&side)?.iter().filter_map(|turn| turn.get(figure)).collect())
     }
@@ -112,14 +121,15 @@ impl Turns {
         self.spread(side, figure).map(|spread| spread.median)
     }
 
-    /// Chronik's figure over that of another side. Rounds that lack one of the two do not count.
+    /// Divides Chronik's figure by that of the `other` side in each round, and returns the spread of these ratios. A
+    /// round in which either side lacks the figure does not count.
     pub(crate) fn ratio(&self, other: Side, figure: Figure) -> Option<Spread> {
         let rounds = self.0.get(&Side::Chronik)?.iter().zip(self.0.get(&other)?);
         let ratios = rounds.filter_map(|(ours, theirs)| Some(ours.get(figure)? / theirs.get(figure)?));
         Spread::of(ratios.filter(|ratio| ratio.is_finite()).collect())
     }
 
-    pub(crate) fn failed(&self) -> usize {
+    pub(crate) fn failed_count(&self) -> usize {
         self.0.values().flatten().filter(|turn| turn.0.is_empty()).count()
     }
 }

@@ -18,6 +18,7 @@ const PROGRAM: &str = "tests/black_box/support/bad_disk.c";
 const BYTES: u64 = 2 << 30;
 
 pub(super) struct SlowDisk {
+    /// The FUSE program, which serves the disk's image file and delays each flush.
     server: Process,
 }
 
@@ -60,7 +61,8 @@ pub(super) fn flushes() -> Result<u64> {
     Ok(counters.split_whitespace().nth(15).context("the kernel does not count flushes")?.parse()?)
 }
 
-/// The kernel releases the served file a moment after the file system in it, and the program then ends.
+/// Unmounts the ext4 file system and the FUSE file system that has its image. The unmount is lazy, because the kernel
+/// releases the image a moment after the ext4 file system. The FUSE program then ends by itself.
 fn unmount() {
     let _not_mounted = quietly(command("umount", ["--lazy"]).args(["mounted", "served"].map(path)));
 }

@@ -1,4 +1,5 @@
-//! The program with a client's patterns. One process runs them all, so that no measurement includes its start.
+//! Runs the program that implements the patterns of one client library. A single process runs all these patterns, so
+//! that no measurement includes the start of a process.
 //!
 //! The program reads lines of `PATTERN BOOTSTRAP GROUP RECORDS`. A pattern may read the topic `GROUP-in`, which has that
 //! many records, and write `GROUP-out`. The answer is a line with the number of records that the pattern has handled,
@@ -21,7 +22,7 @@ use super::patterns::Pattern;
 use crate::{go, java, logs, python};
 
 const SOURCES: &str = "tests/clients/compare";
-const LIMIT: Duration = Duration::from_secs(90);
+const PATTERN_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Client {
@@ -58,37 +59,41 @@ impl Client {
     }
 }
 
-pub(super) struct Program {
+pub(super) struct ClientProgram {
     child: Child,
-    /// The program's input and output. Unlike a pipe, a socket can limit the wait for an answer.
+    /// The program's standard input and output. It is a socket, because a pipe has no read timeout.
     socket: BufReader<UnixStream>,
 }
 
-pub(super) struct Answer {
+pub(super) struct PatternResult {
+    /// The number of records that the pattern has handled.
     pub handled: u64,
+    /// The time from the first handled record to the last.
     pub work_ms: u64,
 }
 
-impl Program {
+impl ClientProgram {
     pub(super) fn start(client: Client) -> Result<Self> {
         let log = File::options().create(true).append(true).open(logs(NAME)?.join(format!("{}.log", client.name())))?;
         let (ours, theirs) = UnixStream::pair()?;
-        ours.set_read_timeout(Some(LIMIT))?;
+        ours.set_read_timeout(Some(PATTERN_TIMEOUT))?;
         let theirs = OwnedFd::from(theirs);
         let child = harness::process::spawn(client.command()?.stdin(theirs.try_clone()?).stdout(theirs).stderr(log))?;
         Ok(Self { child, socket: BufReader::new(ours) })
     }
 
-    pub(super) fn run(&mut self, pattern: &Pattern, bootstrap: &str, group: &str) -> Result<Answer> {
+    pub(super) fn run(&mut self, pattern: &Pattern, bootstrap: &str, group: &str) -> Result<PatternResult> {
         writeln!(self.socket.get_mut(), "{} {bootstrap} {group} {}", pattern.name, pattern.records)?;
         let mut line = String::new();
-        self.socket.read_line(&mut line).with_context(|| format!("the pattern has not ended within {LIMIT:?}"))?;
+        self.socket
+            .read_line(&mut line)
+            .with_context(|| format!("the pattern has not ended within {PATTERN_TIMEOUT:?}"))?;
         let (handled, work_ms) = line.trim().split_once(' ').context("the client has ended with an error")?;
-        Ok(Answer { handled: handled.parse()?, work_ms: work_ms.parse()? })
+        Ok(PatternResult { handled: handled.parse()?, work_ms: work_ms.parse()? })
     }
 }
 
-impl Drop for Program {
+impl Drop for ClientProgram {
     fn drop(&mut self) {
         let _ended = self.child.kill().and_then(|()| self.child.wait());
     }

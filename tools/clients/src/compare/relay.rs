@@ -1,6 +1,6 @@
-//! Passes the clients' connections on to a broker, and counts their requests and bytes.
+//! A TCP proxy between the clients and a broker, which counts the requests and bytes of each Kafka API.
 //!
-//! Why not the metrics of the brokers or the clients: each of them counts in its own way.
+//! Why a proxy counts: the metrics of different brokers and clients count in different ways, and cannot be compared.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Read, Write};
@@ -9,13 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// By API key.
-pub(super) type Traffic = BTreeMap<i16, Calls>;
+/// The traffic of each Kafka API, by its API key.
+pub(super) type Traffic = BTreeMap<i16, ApiTraffic>;
 
+/// The totals of the requests and responses of one Kafka API.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Calls {
+pub(super) struct ApiTraffic {
     pub requests: u64,
-    /// In both directions.
+    /// The bytes of the requests and of their responses.
     pub bytes: u64,
     /// The sum of the times from a request to its response.
     pub waited: Duration,
@@ -27,7 +28,7 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// Listens until the process ends.
+    /// Starts a proxy on a free port for the broker at `broker_port`. The proxy runs until this process ends.
     pub(super) fn start(broker_port: u16) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let relay = Self { address: listener.local_addr()?.to_string(), traffic: Arc::default() };
@@ -41,7 +42,7 @@ impl Relay {
         Ok(relay)
     }
 
-    /// The traffic since the previous call.
+    /// Returns the traffic since the previous call, and resets the counts.
     pub(super) fn take(&self) -> Traffic {
         std::mem::take(&mut lock(&self.traffic))
     }
@@ -72,7 +73,8 @@ fn serve(client: &TcpStream, broker_port: u16, traffic: &Mutex<Traffic>) -> io::
     })
 }
 
-/// Runs until one of the connections ends. `observe` gets each frame without its length.
+/// Copies Kafka frames from one connection to the other until either ends. `observe` gets each frame without its
+/// length prefix.
 fn pass_frames(mut from: &TcpStream, mut to: &TcpStream, observe: impl Fn(&[u8])) -> io::Result<()> {
     to.set_nodelay(true)?;
     loop {

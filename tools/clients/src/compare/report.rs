@@ -8,32 +8,38 @@ use super::disk::FLUSH_MS;
 use super::patterns::Pattern;
 use super::relay::Traffic;
 
-pub(super) struct Run {
-    pub outcome: Outcome,
+/// The figures of one run of a pattern against one broker.
+pub(super) struct PatternRun {
+    pub outcome: RecordCounts,
     pub traffic: Traffic,
-    /// Of the disk that both brokers share, so the idle broker adds a few.
+    /// The disk's flushes during the run. Both brokers share the disk, so the count includes a few of the idle broker.
     pub flushes: u64,
-    /// Includes connecting, joining the group, and closing.
+    /// The time of the whole run, including connecting, joining the group, and closing.
     pub total_ms: u64,
-    /// From the first record to the last.
+    /// The time from the first record that the pattern has handled to the last.
     pub work_ms: u64,
 }
 
-/// Numbers of records, which must be the same with both brokers.
+/// The numbers of records that a run has processed. They must be the same with both brokers.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Outcome {
+pub(super) struct RecordCounts {
+    /// The records that the pattern says it has handled.
     pub handled: u64,
+    /// The committed records in the output topic.
     pub written: usize,
+    /// The distinct keys in the output topic.
     pub distinct: usize,
+    /// The sum of the group's committed offsets.
     pub committed: i64,
 }
 
+/// A figure that the report compares between the two brokers.
 struct Column {
     title: &'static str,
-    figure: fn(&Run) -> u64,
-    /// Two runs against the same broker can differ by this much, for example after one retry.
+    figure: fn(&PatternRun) -> u64,
+    /// The difference that never counts as worse, because two runs against the same broker can differ by this much.
     noise: u64,
-    /// What one flush adds to the figure.
+    /// How much one awaited disk flush adds to the figure. It is 0 for figures that are no times.
     flush: u64,
 }
 
@@ -46,8 +52,11 @@ const COLUMNS: [Column; 4] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
+    /// Chronik's figure is less than twice Kafka's, or within the noise.
     Comparable,
-    PriceOfFlushes,
+    /// Chronik's figure is comparable only if the pattern's awaited flushes are added to Kafka's.
+    ExplainedByFlushes,
+    /// Chronik's figure is at least twice Kafka's even with those flushes, which fails the pattern.
     TwiceAsBad,
 }
 
@@ -57,7 +66,7 @@ impl Column {
         if is_near(kafka) {
             Verdict::Comparable
         } else if is_near(kafka + flushes * self.flush) {
-            Verdict::PriceOfFlushes
+            Verdict::ExplainedByFlushes
         } else {
             Verdict::TwiceAsBad
         }
@@ -69,8 +78,8 @@ pub(super) fn print_head() {
     println!("{:30}{}outcome", "pattern", COLUMNS.map(|column| format!("{:^22}", column.title)).concat());
 }
 
-/// Returns whether the pattern has passed.
-pub(super) fn print_row(pattern: &Pattern, runs: &[Run; 2], with_requests: bool) -> bool {
+/// Prints the report's line for a pattern, and returns whether the pattern has passed.
+pub(super) fn print_row(pattern: &Pattern, runs: &[PatternRun; 2], with_requests: bool) -> bool {
     let [chronik, kafka] = runs.each_ref().map(|run| &run.outcome);
     let mut has_passed = chronik == kafka;
     print!("{pattern:30}");
@@ -80,7 +89,7 @@ pub(super) fn print_row(pattern: &Pattern, runs: &[Run; 2], with_requests: bool)
         has_passed &= verdict != Verdict::TwiceAsBad;
         let mark = match verdict {
             Verdict::Comparable => "",
-            Verdict::PriceOfFlushes => "~",
+            Verdict::ExplainedByFlushes => "~",
             Verdict::TwiceAsBad => "!!",
         };
         print!("{}", cell(figures, mark));
@@ -96,7 +105,7 @@ pub(super) fn print_row(pattern: &Pattern, runs: &[Run; 2], with_requests: bool)
     has_passed
 }
 
-fn print_requests(runs: &[Run; 2]) {
+fn print_requests(runs: &[PatternRun; 2]) {
     for key in BTreeSet::from_iter(runs.iter().flat_map(|run| run.traffic.keys())) {
         let api = ApiKey::try_from(*key).map_or_else(|_| format!("API {key}"), |api| format!("{api:?}"));
         let calls = runs.each_ref().map(|run| run.traffic.get(key).copied().unwrap_or_default());
@@ -122,7 +131,7 @@ mod tests {
         assert_eq!(time.judge([999, 500], 0), Verdict::Comparable);
         assert_eq!(time.judge([30, 3], 0), Verdict::Comparable);
         assert_eq!(time.judge([1000, 500], 0), Verdict::TwiceAsBad);
-        assert_eq!(time.judge([1000, 500], 100), Verdict::PriceOfFlushes);
+        assert_eq!(time.judge([1000, 500], 100), Verdict::ExplainedByFlushes);
         assert_eq!(time.judge([2000, 500], 100), Verdict::TwiceAsBad);
         assert_eq!(requests.judge([1000, 500], 100), Verdict::TwiceAsBad);
     }

@@ -1,6 +1,7 @@
-//! One of the two brokers, and a run of a pattern against it.
+//! Starts Chronik or Kafka for the comparison, and runs a pattern against that broker.
 //!
-//! Invariants: the relay's count covers only the pattern. Other clients write its input, and read what it has left.
+//! Invariants: the measured traffic is only the pattern's own. Other clients write its input topic before the count
+//!   begins, and read its output after the count ends.
 
 use std::collections::HashSet;
 use std::fs;
@@ -19,9 +20,9 @@ use project::command::quietly;
 use project::install::kafka;
 
 use super::patterns::Pattern;
-use super::program::Program;
+use super::program::ClientProgram;
 use super::relay::Relay;
-use super::report::{Outcome, Run};
+use super::report::{PatternRun, RecordCounts};
 use super::{NAME, disk};
 use crate::lines::eventually;
 use crate::take_over::topics;
@@ -31,6 +32,7 @@ const SHARDS: u32 = 8;
 const KAFKA_PORT: u16 = 19_092;
 const GROUP_RESOURCE: i8 = 32;
 
+/// One of the two compared brokers, with the proxy through which the clients reach it.
 pub(super) struct Side {
     pub name: &'static str,
     cluster: Cluster,
@@ -40,7 +42,7 @@ pub(super) struct Side {
 impl Side {
     pub(super) fn chronik(folder: &Path) -> Result<Self> {
         let relay = Relay::start(PORT)?;
-        // The harness starts Kafka without this delay too.
+        // The delay of a new group is turned off, because the harness also turns it off for Kafka.
         let options = Options::with(&["group.initial.rebalance.delay.ms=0"]).shards(SHARDS);
         let options = options.arguments(&["--advertised-addr", &relay.address]);
         let cluster = Cluster::chronik(&SERVER.path(), folder, PORT, 1, |_| options.clone())?;
@@ -49,7 +51,8 @@ impl Side {
 
     pub(super) fn kafka(folder: &Path) -> Result<Self> {
         let relay = Relay::start(KAFKA_PORT)?;
-        // Kafka sends transaction markers and the state of share groups to itself, which the relay must not count.
+        // Kafka sends transaction markers and the state of share groups to itself. A separate listener for those
+        // requests keeps them out of the relay's count.
         let own = format!("OWN://127.0.0.1:{}", KAFKA_PORT + 2);
         let settings = [
             &format!("listeners=PLAINTEXT://127.0.0.1:{KAFKA_PORT},CONTROLLER://127.0.0.1:{},{own}", KAFKA_PORT + 1),
@@ -57,18 +60,18 @@ impl Side {
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OWN:PLAINTEXT",
             "inter.broker.listener.name=OWN",
         ];
-        // The optimising compiler would take minutes to warm up, and compete with the patterns meanwhile.
+        // The JVM's optimising compiler is turned off. It would work for minutes, and take CPU time from the patterns.
         let java = |flags: &[&str]| kafka::java(&[flags, &["-XX:TieredStopAtLevel=1"]].concat(), "");
         Ok(Self { name: "kafka", cluster: harness::kafka::start(java, folder, KAFKA_PORT, 1, &settings)?, relay })
     }
 
-    pub(super) fn warm_up(&self, pattern: &Pattern, program: &mut Program) -> Result<()> {
+    pub(super) fn warm_up(&self, pattern: &Pattern, program: &mut ClientProgram) -> Result<()> {
         let group = format!("{}-warm-up", pattern.name);
         prepare(&self.relay.address, &group, pattern)?;
         program.run(pattern, &self.relay.address, &group).map(drop)
     }
 
-    pub(super) fn measure(&self, pattern: &Pattern, program: &mut Program) -> Result<Run> {
+    pub(super) fn measure(&self, pattern: &Pattern, program: &mut ClientProgram) -> Result<PatternRun> {
         let bootstrap = &self.relay.address;
         let group = pattern.name;
         prepare(bootstrap, group, pattern)?;
@@ -82,25 +85,26 @@ impl Side {
         let flushes = disk::flushes()? - flushes_before;
 
         let keys = keys(bootstrap, &format!("{group}-out"))?;
-        let outcome = Outcome {
+        let outcome = RecordCounts {
             handled: answer.handled,
             written: keys.lines().count(),
             distinct: keys.lines().collect::<HashSet<_>>().len(),
             committed: committed(bootstrap, group)?,
         };
-        Ok(Run { outcome, traffic, flushes, total_ms, work_ms: answer.work_ms })
+        Ok(PatternRun { outcome, traffic, flushes, total_ms, work_ms: answer.work_ms })
     }
 }
 
 impl Drop for Side {
     fn drop(&mut self) {
-        // An orderly stop of Kafka flushes each partition, which takes long on this disk.
+        // The broker is killed, because an orderly stop of Kafka flushes each partition, which is slow on this disk.
         let broker = &mut self.cluster.brokers[0];
         broker.kill_if_running();
         let _unsaved = logs(NAME).map(|logs| fs::write(logs.join(format!("{}.log", self.name)), broker.log()));
     }
 }
 
+/// Creates the input and output topics of a pattern's run, and fills the input topic.
 fn prepare(bootstrap: &str, group: &str, pattern: &Pattern) -> Result<()> {
     let input = format!("{group}-in");
     topics::create(bootstrap, &input, pattern.partitions, &[])?;
@@ -116,11 +120,12 @@ fn fill(bootstrap: &str, topic: &str, records: u64) -> Result<()> {
     let file = run_folder("input")?.join("lines");
     fs::write(&file, lines)?;
     let mut kcat = kcat::kcat(bootstrap, &["-P", "-t", topic, "-K:", "-z", "lz4"]);
-    // Batches end by their size, and not by time, so that both brokers get the same.
+    // The long linger makes each batch end by its number of records, so that both brokers get the same batches.
     quietly(kcat.args(["-X", "batch.num.messages=2000", "-X", "linger.ms=300", "-l"]).arg(file))
 }
 
-/// The keys of a topic's committed records. The markers of a transaction follow the response to its commit.
+/// Returns the keys of a topic's committed records, one in each line. Waits until all records are committed, because a
+/// broker writes a transaction's markers only after it has answered the commit.
 fn keys(bootstrap: &str, topic: &str) -> Result<String> {
     let stored = kcat::count_uncommitted(bootstrap, topic)?;
     eventually(|| {
@@ -130,6 +135,7 @@ fn keys(bootstrap: &str, topic: &str) -> Result<String> {
     })
 }
 
+/// Makes the share group `group` start at the beginning of its topics.
 fn share_from_earliest(bootstrap: &str, group: &str) -> Result<()> {
     let config = AlterableConfig::default().with_name(text("share.auto.offset.reset"));
     let resource = AlterConfigsResource::default()

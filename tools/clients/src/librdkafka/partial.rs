@@ -9,8 +9,8 @@ use project::command::{command, quietly};
 
 use super::make;
 
-/// Object files of the test program itself.
-const PROGRAM: [&str; 8] = [
+/// The object files that the test program needs whichever tests it has.
+const COMMON_OBJECTS: [&str; 8] = [
     "test.o",
     "rusage.o",
     "testcpp.o",
@@ -25,7 +25,8 @@ const PROGRAM: [&str; 8] = [
 const DECLARATION: &str = "extern int main_##NAME";
 const WEAK_DECLARATION: &str = "extern __attribute__((weak)) int main_##NAME";
 
-/// Builds the program in `home`. `library` is a folder in which librdkafka has been compiled.
+/// Builds the test program in `home`, with only the tests that have these `numbers`. `library` is a folder in which
+/// librdkafka has been compiled.
 pub(super) fn build(library: &Path, home: &Path, numbers: &[&str]) -> Result<()> {
     for shared in ["src", "src-cpp", "mklove", "Makefile.config"] {
         symlink(library.join(shared), home.join(shared))?;
@@ -35,7 +36,7 @@ pub(super) fn build(library: &Path, home: &Path, numbers: &[&str]) -> Result<()>
     let program = fs::read_to_string(tests.join("test.c"))?;
     ensure!(program.contains(DECLARATION), "librdkafka declares its tests in another way");
     fs::write(tests.join("test.c"), program.replace(DECLARATION, WEAK_DECLARATION))?;
-    let mut objects = PROGRAM.map(str::to_owned).to_vec();
+    let mut objects = COMMON_OBJECTS.map(str::to_owned).to_vec();
     for entry in fs::read_dir(&tests)? {
         let source = entry?.file_name().to_string_lossy().into_owned();
         if let Some(name) =

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use project::install::{Need, ensure_packages, kafka};
 use project::workspace;
 
-use super::{Access, CRATE, Job, Program, SETTINGS, Test, partial, run_all};
+use super::{Access, CRATE, Job, SETTINGS, Test, TestProgram, partial, run_all};
 use crate::brokers;
 
 const NUMBERS: [&str; 22] = [
@@ -28,7 +28,7 @@ pub(crate) fn install() -> Result<()> {
 pub(crate) fn run() -> Result<Vec<Test>> {
     let cluster = brokers(3, &SETTINGS)?;
     let jobs = NUMBERS.map(Job::whole);
-    run_all(jobs.to_vec(), &Program::at(home()), "default", &cluster.bootstrap(), &Access::default())
+    run_all(jobs.to_vec(), &TestProgram::at(home()), "default", &cluster.bootstrap(), &Access::default())
 }
 
 fn home() -> PathBuf {

@@ -2,8 +2,8 @@
 //!
 //! Invariants: the picture depends only on the stored results. Every bar starts at zero. A win of Kafka is drawn in the
 //!   same way as a win of Chronik.
-//! Why each pair of bars has its own scale: the loads' figures differ by a factor of a thousand, so a common scale would
-//!   hide the small loads.
+//! Why each pair of bars has its own scale: the loads' figures differ by a factor of a thousand, so a common scale
+//!   would hide the small loads.
 //! Why the picture has an opaque background: a browser may choose the picture's colours by the system's theme, while
 //!   the page around it has the other theme.
 

@@ -23,7 +23,7 @@ impl Bound {
         self.load.as_ref().is_none_or(|own| own == load)
     }
 
-    /// The complaint, if the load misses this bound.
+    /// Returns an error message if this bound applies to `load`, and the load's figure in `table` is outside it.
     pub(super) fn miss(&self, load: &str, table: &Table) -> Option<String> {
         let line = table.line(self.figure);
         let value = line.map_or(f64::NAN, |line| if self.figure == WRITTEN { line.new } else { line.ratio.mean });

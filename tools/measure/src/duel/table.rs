@@ -1,7 +1,7 @@
 //! The figures of one load, or of the mean of several: each side's own, and NEW over OLD with the standard error.
 
 use crate::counts::Counts;
-use crate::loaded::Work;
+use crate::loaded::LoadTotals;
 use crate::shapes::Shape;
 use crate::statistics::{Estimate, median};
 
@@ -10,19 +10,21 @@ use crate::statistics::{Estimate, median};
 pub(super) struct Outcome {
     pub cpu_s_per_gb: f64,
     pub mb_per_s: f64,
-    /// By each replica, for each byte.
+    /// The bytes that each replica has written for a byte of record values.
     pub written: f64,
-    /// Below the number of groups, the consumers are falling behind the tail.
+    /// The fetched records divided by the produced ones. If this is below the number of consumer groups, the consumers
+    /// are falling behind.
     pub consumed: f64,
     pub sleeps_per_mb: f64,
-    /// The median over the seconds, which one stall of the machine does not decide. It is 0 without a fixed rate.
+    /// The median of the p99 latencies of the single seconds, so that one stall of the machine does not decide it. It
+    /// is 0 if the load has no fixed rate.
     pub p99_ms: f64,
     pub p50_ms: f64,
     pub counts: Option<Counts>,
 }
 
 impl Outcome {
-    pub(super) fn of(work: Work, shape: &Shape, nodes: u16, counts: Option<Counts>) -> Self {
+    pub(super) fn of(work: LoadTotals, shape: &Shape, nodes: u16, counts: Option<Counts>) -> Self {
         let bytes = work.records * shape.record_bytes as f64;
         let (p50s_ms, p99s_ms): (Vec<_>, Vec<_>) = work.latencies_ms.into_iter().unzip();
         Self {
@@ -64,6 +66,7 @@ const LINES: [(&str, Figure); 11] = [
     ("flush cycles per request", |it| it.per_request(|counts| counts.flush_cycles)),
 ];
 
+/// One figure of a duel: the mean of each build over the rounds, and the ratio of NEW to OLD.
 pub(super) struct Line {
     name: &'static str,
     pub old: f64,
@@ -71,11 +74,11 @@ pub(super) struct Line {
     pub ratio: Estimate,
 }
 
-/// The figures that were measured.
+/// The result of a duel under one load. It has a line for each figure that was measured.
 pub(super) struct Table(Vec<Line>);
 
 impl Table {
-    /// Each round has the outcomes of OLD and NEW.
+    /// Computes the means and ratios from the `rounds`, each of which has the figures of OLD and then of NEW.
     pub(super) fn of(rounds: &[[Outcome; 2]]) -> Self {
         let lines = LINES.map(|(name, figure)| {
             let mean = |side: usize| rounds.iter().map(|round| figure(&round[side])).sum::<f64>() / rounds.len() as f64;
@@ -85,7 +88,8 @@ impl Table {
         Self(lines.into_iter().filter(|line| line.old + line.new > 0.0).collect())
     }
 
-    /// The geometric mean of each figure that all loads have. The loads' errors are independent.
+    /// Combines the tables of several loads into the geometric mean of each figure that all of them have. The standard
+    /// error assumes that the loads' errors are independent.
     pub(super) fn mean(loads: &[Table]) -> Self {
         let line = |(name, _)| {
             let lines: Vec<&Line> = loads.iter().map(|load| load.line(name)).collect::<Option<_>>()?;

@@ -1,6 +1,7 @@
-//! The running brokers of one side, and how a load reaches them.
+//! Starts the brokers of one system under test, creates their topics, and runs chronik-bench against them.
 //!
-//! Invariants: every broker has a listener in plain text, for topics and ACLs. A secure load uses a second listener.
+//! Invariants: every broker has a plaintext listener, through which topics and ACLs are created. A load with TLS or
+//!   SASL uses a second listener.
 
 use std::fs;
 use std::path::Path;
@@ -17,37 +18,41 @@ use project::workspace;
 
 use super::{Setup, Side};
 use crate::chronik_bench::{self, Figures};
-use crate::clusters::{self, PROMPT};
+use crate::clusters::{self, SHORT_DELAYS};
 use crate::topics::{LIMIT, Offsets, Topics};
 
 const FIRST_PORT: u16 = 27_192;
-/// Kafka keeps deleted files for a minute, and deletes none in its first half minute. They would fill the disk.
+/// Settings that make Kafka remove deleted files at once. By default it keeps them for a minute, and removes none in
+/// the first 30 s after its start, so they would fill the disk.
 const PROMPT_DELETION: [&str; 2] = ["log.segment.delete.delay.ms=100", "log.initial.task.delay.ms=100"];
 
+/// The running cluster of one system under test.
 pub(crate) struct Brokers {
-    /// The side that has its turn on these brokers.
+    /// The side that these brokers currently stand for. Kafka's brokers alternate between `Kafka` and `KafkaFlush`.
     pub side: Side,
     pub nodes: u16,
     pub cluster: Cluster,
-    pub secure: Option<Secure>,
+    pub secure: Option<SecureListener>,
 }
 
-/// The listener with TLS or logins.
-pub(crate) struct Secure {
+/// A broker's second listener, which needs TLS or SASL, and the credentials for it.
+pub(crate) struct SecureListener {
     pub address: String,
     pub secrets: Secrets,
-    /// The client's properties file.
+    /// The path of a properties file with which a client can connect to this listener.
     properties: String,
 }
 
 impl Brokers {
-    /// Only the side Chronik gets `own_settings`.
+    /// Starts a side's brokers in a new folder below `parent`. `own_settings` are the user's `--set` options, which
+    /// only the side Chronik gets.
     pub(super) fn start(side: Side, setup: &Setup, own_settings: &[String], parent: &Path) -> Result<Self> {
         let folder = workspace::empty_folder(parent.join(side.name()))?;
         let port = FIRST_PORT + 10 * side as u16;
         let of_setup = setup.settings.iter().filter(|_| side != Side::Baseline);
-        let mut settings = Vec::from_iter(PROMPT.iter().chain(of_setup).map(ToString::to_string));
-        let secure = setup.protocol.map(|it| Secure::add_to(&mut settings, it, side, port, &folder)).transpose()?;
+        let mut settings = Vec::from_iter(SHORT_DELAYS.iter().chain(of_setup).map(ToString::to_string));
+        let secure =
+            setup.protocol.map(|it| SecureListener::add_to(&mut settings, it, side, port, &folder)).transpose()?;
         settings.extend(own_settings.iter().filter(|_| side == Side::Chronik).cloned());
         let cluster = if side == Side::Kafka {
             kafka::install()?;
@@ -67,7 +72,7 @@ impl Brokers {
         Ok(Self { side, nodes: setup.nodes, cluster, secure })
     }
 
-    /// Runs chronik-bench.
+    /// Runs chronik-bench against these brokers, through the secure listener if there is one.
     pub(crate) fn load(&self, arguments: &str) -> Result<Figures> {
         match &self.secure {
             Some(it) => chronik_bench::run_with(&it.address, arguments, &["--command-config", &it.properties]),
@@ -75,7 +80,7 @@ impl Brokers {
         }
     }
 
-    /// Returns the new topic's name when each broker has its replicas, and all leaders serve.
+    /// Creates a topic with a new name, and returns that name once every replica exists and every leader answers.
     pub(crate) fn new_topic(&self, partitions: i32, configs: &[(&str, &str)]) -> Result<String> {
         static TOPICS: AtomicU32 = AtomicU32::new(0);
         let name = format!("load-{:05}", TOPICS.fetch_add(1, Ordering::Relaxed));
@@ -91,7 +96,7 @@ impl Brokers {
         Offsets::of(name, partitions, &self.cluster)?.high_watermark().map(drop)
     }
 
-    /// Gives `work` a new topic. Afterwards the topic is gone, and the file system has no dirty pages.
+    /// Creates a topic, calls `work` with its name, and then deletes the topic and syncs the file system.
     pub(crate) fn on_new_topic<T>(
         &self,
         partitions: i32,
@@ -106,7 +111,8 @@ impl Brokers {
 
     fn delete_topic(&self, name: &str) -> Result<()> {
         Topics::at(&self.cluster.brokers[0])?.delete(name)?;
-        // Deleting first spares the disk most of Kafka's dirty pages, and the next side the deletion.
+        // The sync waits until the files are gone, so that Kafka's dirty pages are dropped instead of written. The
+        // wait also keeps the deletion out of the next side's measurement.
         let is_gone = || Ok((!has_entry(self.cluster.folder(), name)).then_some(()));
         poll(LIMIT, PAUSE, &format!("the files of {name} are deleted"), is_gone)?;
         workspace::sync(self.cluster.folder())
@@ -119,8 +125,9 @@ impl Drop for Brokers {
     }
 }
 
-impl Secure {
-    /// Adds the listener to the settings of the broker at `port`.
+impl SecureListener {
+    /// Creates credentials, and adds a listener for `protocol` to the `settings` of the broker whose first port is
+    /// `port`.
     fn add_to(settings: &mut Vec<String>, protocol: &str, side: Side, port: u16, folder: &Path) -> Result<Self> {
         let secrets = Secrets::create(folder)?;
         let address = format!("127.0.0.1:{}", port + 2);
@@ -137,7 +144,7 @@ impl Secure {
     }
 }
 
-/// Whether the name of anything below the folder begins with `prefix`.
+/// Whether any file or directory below `folder` has a name that begins with `prefix`.
 fn has_entry(folder: &Path, prefix: &str) -> bool {
     let mut entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries.any(|entry| entry.file_name().to_string_lossy().starts_with(prefix) || has_entry(&entry.path(), prefix))

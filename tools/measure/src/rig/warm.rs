@@ -1,7 +1,7 @@
-//! The unmeasured turns of a row. Apache Kafka gets many, because its JVM needs minutes to compile the hot paths.
-//! Chronik gets turns until one of them creates no journal.
+//! Warms the brokers up with unmeasured runs of a row's load. Apache Kafka gets many runs, because its JVM needs
+//! minutes to compile the hot paths. Chronik gets runs until no shard creates its journal file during one.
 //!
-//! Why Kafka's CPU time for a record is watched: unlike its rate, it also improves under a load with a fixed rate.
+//! Why Kafka's CPU time for a record decides: under a load with a fixed rate, the rate cannot show an improvement.
 //! Why groups of turns are compared: a single turn varies more than the JVM gains in it.
 
 use std::collections::BTreeMap;
@@ -14,17 +14,19 @@ use super::{Brokers, Rig, report, served_by};
 use crate::clusters::journal_files;
 use crate::turns::{CPU_EACH, Side, Turn};
 
-/// Kafka is warm when this many turns together save at most [`GAIN_MAX`] against the same number before them.
-const TURNS: usize = 3;
-const GAIN_MAX: f64 = 0.03;
-/// The compiler of a new JVM is busy for about this long, so its CPU time may seem level.
-const FIRST_SECONDS_MIN: u64 = 90;
-const SECONDS_MAX: u32 = 300;
+/// The number of consecutive warm-up runs whose CPU times are added up, and compared with the group before them.
+const TURNS_PER_GROUP: usize = 3;
+/// Kafka counts as warm when a group of runs needs at most this fraction less CPU time than the previous group.
+const CPU_SAVING_MAX: f64 = 0.03;
+/// The shortest warm-up of a newly started Kafka. Its JIT compiler is busy for about this long, and the CPU time may
+/// meanwhile look as if it had stopped falling.
+const FIRST_WARM_UP_SECONDS_MIN: u64 = 90;
+const WARM_UP_SECONDS_MAX: u32 = 300;
 
 impl Rig<'_> {
-    /// Returns the last turn of each side that has brokers.
+    /// Repeats `turn` on each side that has brokers, until that side is warm. Returns each side's last figures.
     pub(crate) fn warm(&mut self, mut turn: impl FnMut(&mut Brokers) -> Result<Turn>) -> Result<BTreeMap<Side, Turn>> {
-        let seconds_max = self.changes.warm_up_max.unwrap_or(SECONDS_MAX).into();
+        let seconds_max = self.changes.warm_up_max.unwrap_or(WARM_UP_SECONDS_MAX).into();
         let mut last_turns = BTreeMap::new();
         let mut is_capped = false;
         for &side in self.row.setup.sides.iter().filter(|side| **side != Side::Floor) {
@@ -32,20 +34,22 @@ impl Rig<'_> {
             let started = Instant::now();
             let mut costs = Vec::new();
             let last = loop {
-                let journals = journal_files(&self.running.of(side)?.cluster);
+                let journals = journal_files(&self.running.brokers_of(side)?.cluster);
                 // A cold Kafka may fail records, so a failed turn does not end its warm-up.
-                let last = report(self.row, "warm-up", side, turn(self.running.of(side)?));
+                let last = report(self.row, "warm-up", side, turn(self.running.brokers_of(side)?));
                 costs.extend(last.get(CPU_EACH));
                 let seconds = started.elapsed().as_secs();
                 let is_warm = match is_kafka {
-                    true => has_levelled(&costs) && (self.running.is_kafka_warm || seconds >= FIRST_SECONDS_MIN),
-                    false => journal_files(&self.running.of(side)?.cluster) == journals,
+                    true => {
+                        has_levelled(&costs) && (self.running.is_kafka_warm || seconds >= FIRST_WARM_UP_SECONDS_MIN)
+                    }
+                    false => journal_files(&self.running.brokers_of(side)?.cluster) == journals,
                 };
                 if is_warm || seconds >= seconds_max {
                     is_capped |= is_kafka && !is_warm;
                     break last;
                 }
-                let brokers = &mut self.running.of(side)?.cluster.brokers;
+                let brokers = &mut self.running.brokers_of(side)?.cluster.brokers;
                 ensure!(brokers.iter_mut().all(|broker| broker.is_running()), "a broker has ended");
             };
             ensure!(!last.0.is_empty(), "the warm-up of {} has failed", side.name());
@@ -54,17 +58,18 @@ impl Rig<'_> {
                 self.running.is_kafka_warm = true;
                 let end =
                     if is_capped { "**but may still have been getting faster**" } else { "until it got no faster" };
-                self.note = format!("Kafka {} was warmed with each load, {end}.", kafka::version()?);
-                println!("{}", self.note);
+                self.warm_up_note = format!("Kafka {} was warmed with each load, {end}.", kafka::version()?);
+                println!("{}", self.warm_up_note);
             }
         }
         Ok(last_turns)
     }
 }
 
+/// Whether Kafka's CPU time for a record has stopped falling. `costs` has that time for each warm-up run so far.
 fn has_levelled(costs: &[f64]) -> bool {
-    let mut sums = costs.rchunks_exact(TURNS).map(|turns| turns.iter().sum::<f64>());
-    sums.next().zip(sums.next()).is_some_and(|(last, before)| last >= before * (1.0 - GAIN_MAX))
+    let mut sums = costs.rchunks_exact(TURNS_PER_GROUP).map(|turns| turns.iter().sum::<f64>());
+    sums.next().zip(sums.next()).is_some_and(|(last, before)| last >= before * (1.0 - CPU_SAVING_MAX))
 }
 
 #[cfg(test)]

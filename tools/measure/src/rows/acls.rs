@@ -1,4 +1,4 @@
-//! The produce rate with ACLs.
+//! Measures the produce rate of a broker with many ACLs, beside that of a broker without an authorizer.
 
 use anyhow::{Result, ensure};
 use harness::requests::text;
@@ -13,24 +13,25 @@ use crate::turns::{Side, Turns};
 const ACLS: usize = 10_000;
 const ACLS_PER_REQUEST: usize = 500;
 
-// The codes of Kafka's protocol.
+// Kafka's codes for the resource type, the pattern types, the operation and the permission of an ACL.
 const TOPIC: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const ALL: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// Each request has one record, so that the cost of a request shows most.
+/// Measures the produce rate with one record in each request, where the cost of authorizing a request matters most.
 pub(crate) fn rate(rig: &mut Rig) -> Result<Turns> {
     let load = "--topic load-0 --delete-topic --client raw --connections 4 --in-flight 256 --warm-up 500ms";
     let load = format!("{load} --duration {}s", rig.row.seconds);
-    let with_acls = rig.running.of(Side::Chronik)?;
+    let with_acls = rig.running.brokers_of(Side::Chronik)?;
     ensure!(with_acls.load(&load).is_err(), "the producer is allowed without an ACL");
     create_acls(with_acls)?;
     rig.compare(|brokers| Ok(brokers.load(&load)?.turn()))
 }
 
-/// One ACL allows the load. The others are for 100 other users, on names and prefixes like the topic's, and on itself.
+/// Creates one ACL that allows the load, and many ACLs for 100 other users. The latter name the load's topic, or
+/// similar names and prefixes.
 fn create_acls(brokers: &Brokers) -> Result<()> {
     let acl = |user: &str, name: &str, pattern| {
         AclCreation::default()

@@ -1,4 +1,5 @@
-//! What connections with TLS and a login cost: memory while they are idle, and others' latency while they are made.
+//! Measures what connections with TLS and SASL cost: the broker's memory for an idle one, and a producer's latency
+//! while other clients log in.
 
 use std::time::{Duration, Instant};
 
@@ -9,23 +10,25 @@ use kafka_client::Settings;
 use kafka_protocol::messages::MetadataRequest;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::beside;
+use super::observe_during;
 use crate::rig::{Brokers, Rig};
 use crate::turns::{Figure, KIB_EACH, Side, Turn, Turns};
 
 pub(crate) const PROTOCOL: &str = "SASL_SSL";
-/// These are opened before the memory is first read, so that what the broker allocates only once does not count.
+/// The number of connections that are opened before the broker's memory is first read, so that the allocations which
+/// the broker makes only once do not count.
 const FIRST_CONNECTIONS: u32 = 100;
 const LOGINS_PER_S: u32 = 200;
-/// One thread would wait for each of a login's round trips.
-const THREADS: u32 = 8;
-const STEADY: &str = "--client raw --rate 2000 --partitions 1 --warm-up 500ms";
+/// The number of threads that log in. A single thread would not reach the rate, because it waits for each round trip.
+const LOGIN_THREADS: u32 = 8;
+const STEADY_PRODUCER: &str = "--client raw --rate 2000 --partitions 1 --warm-up 500ms";
 
+/// Measures the broker's memory for each idle connection.
 pub(crate) fn idle(rig: &mut Rig) -> Result<Turns> {
     raise_descriptor_limit()?;
     let count = rig.scaled(2_000);
     Ok(rig.rounds(|brokers| {
-        // The broker would otherwise reuse the memory of the previous round.
+        // Without a restart, the new connections would reuse the memory that those of the previous round have freed.
         brokers.cluster.restart()?;
         let connect = connector(brokers)?;
         let open = |count| (0..count).map(|_| connect()).collect::<Result<Vec<_>>>();
@@ -33,23 +36,25 @@ pub(crate) fn idle(rig: &mut Rig) -> Result<Turns> {
         let before_mib = brokers.cluster.sum(Process::resident_mib)?;
         let mut idle = open(count)?;
         let kib_each = (brokers.cluster.sum(Process::resident_mib)? - before_mib) * 1024.0 / f64::from(count);
-        // A connection that the broker had closed would have cost nothing.
-        idle.iter_mut().try_for_each(ask)?;
+        // Checks that all connections are still open, because closed ones would have made the figure too low.
+        idle.iter_mut().try_for_each(request_metadata)?;
         Ok(Turn::default().with(KIB_EACH, kib_each))
     }))
 }
 
+/// Measures a producer's latency while other clients connect and log in. The baseline has no such clients.
 pub(crate) fn logins(rig: &mut Rig) -> Result<Turns> {
-    let steady = format!("{STEADY} --duration {}s", rig.row.seconds);
+    let steady = format!("{STEADY_PRODUCER} --duration {}s", rig.row.seconds);
     rig.compare(|brokers| {
         let connect = &connector(brokers)?;
-        let threads = if brokers.side == Side::Baseline { 0 } else { THREADS };
+        let threads = if brokers.side == Side::Baseline { 0 } else { LOGIN_THREADS };
         let started = Instant::now();
         let load = || brokers.load(&steady);
-        let (figures, logins) = beside(load, |is_running| {
-            // Each thread makes its share of the logins on a schedule, and returns their number.
+        let (figures, logins) = observe_during(load, |is_running| {
+            // The logins are due at even intervals, and the threads take them in turn. Each thread returns its count.
             let log_in = move |thread: u32| {
-                let due = (thread..).step_by(THREADS as usize).map(|it| Duration::from_secs(it.into()) / LOGINS_PER_S);
+                let due =
+                    (thread..).step_by(LOGIN_THREADS as usize).map(|it| Duration::from_secs(it.into()) / LOGINS_PER_S);
                 let waits = due.map(|due| std::thread::sleep(due.saturating_sub(started.elapsed())));
                 waits.take_while(|()| is_running()).map(|()| connect().map(|_| 1.0)).sum::<Result<f64>>()
             };
@@ -62,7 +67,10 @@ pub(crate) fn logins(rig: &mut Rig) -> Result<Turns> {
     })
 }
 
-/// The broker asks for no certificate, but a client that has one resumes no session. So each handshake is a full one.
+/// Returns a function that opens a connection and logs in, always with a full TLS handshake.
+///
+/// The client gets a certificate that the broker never asks for, because a client with a certificate does not resume
+/// TLS sessions.
 fn connector(brokers: &Brokers) -> Result<impl Fn() -> Result<Wire> + Sync> {
     let listener = brokers.secure.as_ref().context("the row has no secure listener")?;
     let secrets = &listener.secrets;
@@ -70,11 +78,11 @@ fn connector(brokers: &Brokers) -> Result<impl Fn() -> Result<Wire> + Sync> {
     let settings = Settings::read(secrets.write("connections", &text)?.as_ref())?;
     Ok(move || {
         let mut wire = Wire::open_with(&listener.address, "xtask", &settings)?;
-        ask(&mut wire).map(|()| wire)
+        request_metadata(&mut wire).map(|()| wire)
     })
 }
 
-fn ask(wire: &mut Wire) -> Result<()> {
+fn request_metadata(wire: &mut Wire) -> Result<()> {
     wire.ask(&MetadataRequest::default(), 4).map(drop)
 }
 

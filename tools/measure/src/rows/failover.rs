@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use harness::broker::Broker;
 use harness::process::Process;
 
-use super::beside;
+use super::observe_during;
 use crate::chronik_bench::{self, Figures};
 use crate::rig::Rig;
 use crate::topics::Topics;
@@ -23,14 +23,16 @@ use crate::turns::{Figure, PAUSE, Turns};
 /// This figure is 1 if the lost leader was also the active controller, and otherwise 0.
 pub(super) const WAS_CONTROLLER: Figure = Figure::new("was_controller", "");
 /// Time from the start of the load until the leader is killed or stopped.
-const BEFORE: Duration = Duration::from_millis(2_500);
+const FAILURE_DELAY: Duration = Duration::from_millis(2_500);
 const LOAD: &str = "--idempotence --audit --warm-up 1s --duration 7s";
 
+/// Measures the pause after the leader is killed.
 pub(crate) fn kill(rig: &mut Rig) -> Result<Turns> {
     Ok(measure(rig, Process::kill_if_running, 100))
 }
 
-/// Brokers need less time to hand over than librdkafka's default `retry_backoff_ms` of 100.
+/// Measures the pause after a clean stop of the leader. The client's `retry_backoff_ms` is a parameter, because
+/// librdkafka's default of 100 ms is longer than the brokers need to hand the leadership over.
 pub(crate) fn stop(rig: &mut Rig, retry_backoff_ms: u32) -> Result<Turns> {
     Ok(measure(rig, Process::shut_down, retry_backoff_ms))
 }
@@ -42,8 +44,8 @@ fn measure(rig: &mut Rig, end: fn(&mut Process), retry_backoff_ms: u32) -> Turns
         let bootstrap = cluster.bootstrap();
         let arguments = format!("{LOAD} --topic {topic} --property retry.backoff.ms={retry_backoff_ms}");
         let load = || chronik_bench::run(&bootstrap, &arguments);
-        let (figures, (victim, was_controller, gone_unix_ms)) = beside(load, |_| {
-            thread::sleep(BEFORE);
+        let (figures, (victim, was_controller, gone_unix_ms)) = observe_during(load, |_| {
+            thread::sleep(FAILURE_DELAY);
             let (victim, was_controller) = leader(&cluster.brokers, &topic)?;
             let gone_unix_ms = unix_ms()?;
             end(&mut cluster.brokers[victim]);
@@ -72,7 +74,8 @@ pub(crate) fn gap_ms(figures: &Figures, gone_unix_ms: f64) -> Result<f64> {
     let number = |pause: &serde_json::Value, name: &str| pause[name].as_f64().context("a pause without figures");
     let mut longest = 0.0_f64;
     for pause in figures.list("pauses")? {
-        let (from, ms) = (number(pause, "from_unix_ms")?, number(pause, "ms")?);
+        let from = number(pause, "from_unix_ms")?;
+        let ms = number(pause, "ms")?;
         if from + ms >= gone_unix_ms {
             longest = longest.max(ms);
         }

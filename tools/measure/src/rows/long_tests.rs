@@ -1,6 +1,6 @@
-//! Rows that run a long test, which prints a line `{"figures": ...}`.
+//! Measurements that run an ignored black-box test, and take their figures from its output line `{"figures": ...}`.
 //!
-//! Why these stay tests: they need the tests' failing disks, links between sites and object stores.
+//! Why these measurements are tests: they need the tests' failing disks, links between sites and object stores.
 
 use std::process::Command;
 
@@ -35,13 +35,15 @@ pub(crate) fn follower_reads(rig: &mut Rig) -> Result<Turns> {
     run(rig, &mut test("follower_reads::figures::"))
 }
 
-pub(crate) fn with_minio(rig: &mut Rig) -> Result<Turns> {
+/// Runs the tiering measurement that the row names, with MinIO as the object store.
+pub(crate) fn tiering_with_minio(rig: &mut Rig) -> Result<Turns> {
     install::all()?;
     let path = conda::path_with("minio", "minio-server")?;
     run(rig, tiering(rig).env("CHRONIK_TIERING_STORE", "minio").env("PATH", path))
 }
 
-pub(crate) fn with_mock(rig: &mut Rig) -> Result<Turns> {
+/// Runs the tiering measurement that the row names, with the tests' mock of an object store.
+pub(crate) fn tiering_with_mock(rig: &mut Rig) -> Result<Turns> {
     run(rig, &mut tiering(rig))
 }
 
@@ -64,10 +66,10 @@ fn test(filter: &str) -> Command {
 }
 
 fn run(rig: &Rig, test: &mut Command) -> Result<Turns> {
-    // The tests run the `chronik` that lies beside their own program.
+    // The tests expect the program `chronik` in their own build folder, so it is built there first.
     build::as_for_tests("chronik")?;
     test.envs([SERVER, BENCH].map(|program| (program.variable, program.path())));
-    Ok(rig.alone(|| {
+    Ok(rig.rounds_with_own_brokers(|| {
         let (has_passed, lines) = watched(test)?;
         ensure!(has_passed, "the test has failed");
         // The test runner may have begun the line with the test's name.

@@ -1,4 +1,5 @@
-//! What many partitions, connections, groups and shards cost. Each function starts its own brokers for one round.
+//! Measures what many partitions, connections, groups and shards cost. Each function starts its own brokers, and
+//! returns the figures of one round.
 
 mod cluster;
 mod groups;
@@ -63,6 +64,7 @@ pub(crate) fn many_connections() -> Result<Value> {
         load(&broker, &format!("{steady} --connections {connections}"))?;
         broker.sum(Process::peak_resident_mib)
     };
-    let (few, many) = (peak_mib("8")?, peak_mib("8000")?);
+    let few = peak_mib("8")?;
+    let many = peak_mib("8000")?;
     Ok(json!({ "few_mib": few, "many_mib": many, "kib_each": (many - few) * 1024.0 / 8_000.0 }))
 }

@@ -1,9 +1,9 @@
-//! Transactions and fetch sessions beside a warm Apache Kafka, on three brokers.
+//! Measures transactions and fetch sessions on three Chronik brokers, and on three warmed-up Kafka brokers.
 //!
 //! Owns: what is measured in a turn.
 //! Invariants: a turn of transactions counts only if a `read_committed` consumer then finds every committed record.
 //! Not here: the clients (`java`, `librdkafka`).
-//! Why the clients only note the times of their steps: one piece of code then makes the figures of all loads.
+//! Why the clients only report timestamps: this file then computes the figures in the same way for every client.
 //!
 //! Each side has replication factor 3 and `min.insync.replicas` 2, also for the internal topics.
 //! A transaction has 10 records of 100 bytes, in 2 of the topic's 6 partitions. The producer
@@ -34,16 +34,17 @@ pub(crate) const SETTINGS: &[&str] = &[
     "transaction.state.log.replication.factor=3",
     "transaction.state.log.min.isr=2",
 ];
-/// The unmeasured beginning of a turn, after its clients have connected.
-const RUN_UP: Duration = Duration::from_millis(500);
+/// How long the load runs before the measurement begins, counted from when its clients have connected.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
-/// Of the topic of transactions. Record `n` of producer `p` goes to partition `(p + n % 2) % PARTITIONS`.
+/// The number of partitions of the topic that the transactions write. Record `n` of producer `p` goes to partition
+/// `(p + n % 2) % PARTITIONS`.
 const PARTITIONS: usize = 6;
-const RECORDS: usize = 10;
+const RECORDS_PER_TRANSACTION: usize = 10;
 const RECORD_BYTES: usize = 100;
 
 const WIDE_TOPIC: &str = "wide";
-/// Records per second in the busy partition.
+/// The records per second that are written to the first partition of [`WIDE_TOPIC`]. Its other partitions get none.
 const BUSY_RATE: u32 = 100;
 
 pub(crate) fn with_java(rig: &mut Rig, producers: usize) -> Result<Turns> {
@@ -56,16 +57,20 @@ pub(crate) fn with_librdkafka(rig: &mut Rig, producers: usize) -> Result<Turns> 
     compare(rig, |bootstrap, topic, measure| librdkafka::transact(bootstrap, topic, producers, measure))
 }
 
-/// Each turn runs transactions back to back on a new topic.
+/// Measures the transactions that `transact` commits back to back, on a new topic in each run.
 fn compare(
     rig: &mut Rig,
-    mut transact: impl FnMut(&str, &str, &dyn Fn() -> Result<Window>) -> Result<(Window, Vec<Vec<Step>>)>,
+    mut transact: impl FnMut(
+        &str,
+        &str,
+        &dyn Fn() -> Result<MeasuredWindow>,
+    ) -> Result<(MeasuredWindow, Vec<Vec<StepTimes>>)>,
 ) -> Result<Turns> {
     let seconds = rig.row.seconds;
     rig.compare(|brokers| {
         let topic = brokers.new_topic(PARTITIONS.try_into()?, &[])?;
         let bootstrap = brokers.cluster.bootstrap();
-        let (window, steps) = transact(&bootstrap, &topic, &|| Window::measure(brokers, seconds))?;
+        let (window, steps) = transact(&bootstrap, &topic, &|| MeasuredWindow::measure(brokers, seconds))?;
         librdkafka::require_records(&bootstrap, &topic, &steps)?;
         let commits = window.figures(&steps, |step| step.flushed_us);
         let records_per_batch = topics::records_per_batch(&brokers.cluster, &topic, PARTITIONS.try_into()?, 0)?;
@@ -74,7 +79,7 @@ fn compare(
     })
 }
 
-/// Consumes all partitions of a wide topic, while only the first gets records.
+/// Measures a consumer that fetches from thousands of partitions, of which only the first gets records.
 pub(crate) fn sessions(rig: &mut Rig) -> Result<Turns> {
     let partitions = rig.scaled(5_000).try_into()?;
     rig.running.brokers.values().try_for_each(|brokers| brokers.create_topic(WIDE_TOPIC, partitions, &[]))?;
@@ -83,7 +88,7 @@ pub(crate) fn sessions(rig: &mut Rig) -> Result<Turns> {
     rig.compare(|brokers| {
         let first_offset = Offsets::of(WIDE_TOPIC, 1, &brokers.cluster)?.high_watermark()?;
         let (window, steps) =
-            java.tail(&brokers.cluster.bootstrap(), partitions, || Window::measure(brokers, seconds))?;
+            java.tail(&brokers.cluster.bootstrap(), partitions, || MeasuredWindow::measure(brokers, seconds))?;
         let records_per_batch = topics::records_per_batch(&brokers.cluster, WIDE_TOPIC, 1, first_offset)?;
         Ok(window.figures(&steps, |step| step.begun_us).with(BATCH, records_per_batch))
     })
@@ -91,11 +96,11 @@ pub(crate) fn sessions(rig: &mut Rig) -> Result<Turns> {
 
 /// The times of a transaction, or of a record on its way to the consumer, in microseconds of the wall clock.
 #[derive(Clone, Copy, Deserialize)]
-struct Step {
+struct StepTimes {
     begun_us: u64,
-    /// When all its records were acknowledged.
+    /// When all records of the transaction were acknowledged.
     flushed_us: u64,
-    /// When it was committed, or consumed.
+    /// When the transaction was committed, or the record was consumed.
     ended_us: u64,
 }
 
@@ -103,24 +108,26 @@ fn now_us() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_micros() as u64)
 }
 
-/// The measured part of a turn.
-struct Window {
+/// The time span in which a load is measured, and the CPU time that the brokers used in it.
+struct MeasuredWindow {
     from_us: u64,
     to_us: u64,
     cpu_seconds: f64,
 }
 
-impl Window {
-    /// Must be called while the load runs.
-    fn measure(side: &Brokers, seconds: u32) -> Result<Window> {
-        std::thread::sleep(RUN_UP);
-        let (from_us, before) = (now_us(), side.cluster.sum(Process::cpu_seconds)?);
+impl MeasuredWindow {
+    /// Lets the load settle, and then measures the brokers for `seconds`. The load must be running on other threads.
+    fn measure(side: &Brokers, seconds: u32) -> Result<MeasuredWindow> {
+        std::thread::sleep(SETTLE_TIME);
+        let from_us = now_us();
+        let before = side.cluster.sum(Process::cpu_seconds)?;
         std::thread::sleep(Duration::from_secs(seconds.into()));
-        Ok(Window { from_us, to_us: now_us(), cpu_seconds: side.cluster.sum(Process::cpu_seconds)? - before })
+        Ok(MeasuredWindow { from_us, to_us: now_us(), cpu_seconds: side.cluster.sum(Process::cpu_seconds)? - before })
     }
 
-    /// The figures of the steps that have ended in this window. Their latencies count from the time `since`.
-    fn figures(&self, steps: &[Vec<Step>], since: fn(&Step) -> u64) -> Turn {
+    /// The rate, CPU time and latencies of the transactions or records that ended in this window. `since` selects the
+    /// timestamp from which a latency counts.
+    fn figures(&self, steps: &[Vec<StepTimes>], since: fn(&StepTimes) -> u64) -> Turn {
         let within = steps.iter().flatten().filter(|step| (self.from_us..self.to_us).contains(&step.ended_us));
         let times_ms: Vec<f64> = within.map(|step| step.ended_us.saturating_sub(since(step)) as f64 / 1e3).collect();
         let count = times_ms.len() as f64;
@@ -132,7 +139,8 @@ impl Window {
     }
 }
 
-/// Without this feature, the Java producer silently speaks version 1.
+/// Fails unless the brokers announce the feature `transaction.version` 2. Without it, the Java producer would silently
+/// use version 1 of the transaction protocol.
 fn require_version_2(side: &Brokers) -> Result<()> {
     let name = harness::requests::text;
     let request =
@@ -149,9 +157,9 @@ mod tests {
 
     #[test]
     fn only_steps_that_end_in_the_window_count() {
-        let step = |ended_us| Step { begun_us: ended_us - 5_000, flushed_us: ended_us - 2_000, ended_us };
+        let step = |ended_us| StepTimes { begun_us: ended_us - 5_000, flushed_us: ended_us - 2_000, ended_us };
         let steps = [vec![step(999_999), step(1_000_000)], vec![step(2_999_999), step(3_000_000)]];
-        let window = Window { from_us: 1_000_000, to_us: 3_000_000, cpu_seconds: 0.5 };
+        let window = MeasuredWindow { from_us: 1_000_000, to_us: 3_000_000, cpu_seconds: 0.5 };
         let commits = window.figures(&steps, |step| step.flushed_us);
         assert_eq!([RATE, P50, CPU_EACH].map(|figure| commits.get(figure)), [1.0, 2.0, 250_000.0].map(Some));
         assert_eq!(window.figures(&steps, |step| step.begun_us).get(P99), Some(5.0));

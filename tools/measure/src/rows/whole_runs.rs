@@ -1,26 +1,27 @@
-//! Rows whose turn is a whole run of chronik-bench: a fixed number of records, or requests of groups.
+//! Measurements that cover a run of chronik-bench from its start to its end. Such a run writes or reads a fixed number
+//! of records, or sends offset commits or rebalances for a fixed time.
 //!
 //! Invariants: no run has a warm-up, so the brokers' CPU time belongs to the records that the run reports.
 
 use anyhow::Result;
 
-use super::beside;
+use super::observe_during;
 use crate::clusters::Usage;
 use crate::rig::{Brokers, Rig};
 use crate::turns::{BATCH, CPU, CPU_EACH, MB_PER_S, P50, P99, Turn, Turns};
 
 const PARTITIONS: i32 = 4;
 const RECORDS: u32 = 1_000_000;
-/// With large batches, the cost of the bytes outweighs that of the requests.
-const BATCHES: &str = "--linger-ms 5 --concurrency 100000";
+/// Flags of chronik-bench for large batches, with which the broker's cost for bytes outweighs its cost for requests.
+const LARGE_BATCHES: &str = "--linger-ms 5 --concurrency 100000";
 
 pub(crate) fn produce(rig: &mut Rig) -> Result<Turns> {
-    compare(rig, PARTITIONS, &format!("{BATCHES} --message-size 1000 --records {}", rig.scaled(RECORDS)))
+    compare(rig, PARTITIONS, &format!("{LARGE_BATCHES} --message-size 1000 --records {}", rig.scaled(RECORDS)))
 }
 
 pub(crate) fn compressed(rig: &mut Rig, codec: &str) -> Result<Turns> {
     let records = rig.scaled(RECORDS);
-    compare(rig, PARTITIONS, &format!("{BATCHES} --batch-bytes 65536 --compression {codec} --records {records}"))
+    compare(rig, PARTITIONS, &format!("{LARGE_BATCHES} --batch-bytes 65536 --compression {codec} --records {records}"))
 }
 
 pub(crate) fn commit(rig: &mut Rig) -> Result<Turns> {
@@ -35,13 +36,14 @@ pub(crate) fn consume(rig: &mut Rig) -> Result<Turns> {
     with_backlog(rig, RECORDS, |brokers, topic| turn(brokers, topic, "--mode consume"))
 }
 
-/// The latency is the producer's, and the rate is the consumer's: what one gains, the other may lose.
+/// Measures a producer's latency and a consumer's rate together, while the consumer reads a backlog again and again.
+/// Both are reported, because a broker can improve either one at the cost of the other.
 pub(crate) fn behind(rig: &mut Rig) -> Result<Turns> {
     let steady =
         format!("--topic steady --delete-topic --message-size 1024 --rate 1000 --duration {}s", rig.row.seconds);
     with_backlog(rig, 2_500_000, |brokers, topic| {
         let produce = || Ok(brokers.load(&steady)?.turn());
-        let (produced, passes) = beside(produce, |is_producing| {
+        let (produced, passes) = observe_during(produce, |is_producing| {
             let passes = std::iter::from_fn(|| is_producing().then(|| turn(brokers, topic, "--mode consume")));
             passes.collect::<Result<Vec<_>>>()
         })?;
@@ -53,7 +55,7 @@ pub(crate) fn behind(rig: &mut Rig) -> Result<Turns> {
 
 /// Each turn fills a new topic, and then measures `read`. The records per batch are those of the backlog.
 fn with_backlog(rig: &mut Rig, records: u32, read: impl Fn(&Brokers, &str) -> Result<Turn>) -> Result<Turns> {
-    let fill = format!("{BATCHES} --message-size 1000 --records {}", rig.scaled(records));
+    let fill = format!("{LARGE_BATCHES} --message-size 1000 --records {}", rig.scaled(records));
     rig.compare(|brokers| {
         brokers.on_new_topic(PARTITIONS, &[], |topic| {
             let filling = turn(brokers, topic, &fill)?;

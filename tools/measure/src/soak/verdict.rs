@@ -1,18 +1,21 @@
-//! Decides from a broker's samples whether its use of each resource has levelled off. Pure.
+//! Decides from a broker's samples whether its use of each resource has levelled off. It does no I/O.
 //!
-//! Why thirds: the first is the warm-up, in which caches fill and the first things expire. The other two are compared.
+//! Why the run is split into thirds: the first third is the warm-up, in which caches fill and expiry begins. The last
+//!   third is compared with the second.
 //! Why medians: a single sample may coincide with a snapshot, a compaction or a pause of the machine.
 
 use std::{array, fmt};
 
 use crate::statistics::median;
 
+/// A resource of a broker, with the growth that it may show without counting as a leak.
 #[derive(Clone, Copy)]
 pub(super) struct Resource {
     pub name: &'static str,
-    /// The largest ratio of the last third to the second.
+    /// The largest allowed ratio of the median in the run's last third to the median in its second third.
     growth_max: f64,
-    /// Further growth in each round, for bounded tables that a run does not fill.
+    /// Growth that is allowed in each round on top of `growth_max`. It covers tables that have a limit, but that grow
+    /// throughout a run because the run is too short to reach that limit.
     per_round: f64,
 }
 
@@ -29,7 +32,8 @@ pub(super) const RESOURCES: [Resource; 7] = [
     Resource::new("threads", 1.25),
     Resource::new("files", 1.1),
     Resource::new("disk (MiB)", 1.1),
-    // A round deletes two topics. Each leaves about 20 bytes, in the last 10,000 deletions and the 65,536 epoch floors.
+    // A round deletes two topics, and each leaves about 20 bytes in the metadata. The metadata remembers the last
+    // 10,000 deletions, and up to 65,536 lowest leader epochs for topics that are created again.
     Resource { per_round: 50.0 / 1024.0, ..Resource::new("metadata (KiB)", 1.1) },
     Resource::new("series", 1.1),
 ];
@@ -37,17 +41,19 @@ pub(super) const RESOURCES: [Resource; 7] = [
 /// A value for each of [`RESOURCES`].
 pub(super) type Sample = [f64; RESOURCES.len()];
 
-/// The medians of one resource in each third.
-struct Row {
+/// The median of one resource's samples in each third of the run.
+struct ResourceMedians {
     name: &'static str,
     medians: [f64; 3],
+    /// The highest median that the last third may have.
     last_max: f64,
 }
 
-pub(super) struct Thirds([Row; RESOURCES.len()]);
+/// For each resource of one broker, the medians in the three thirds of the run.
+pub(super) struct MediansOfThirds([ResourceMedians; RESOURCES.len()]);
 
-impl Thirds {
-    /// Needs at least three samples, one for each round.
+impl MediansOfThirds {
+    /// Computes the medians from one sample for each round. Panics if there are fewer than three samples.
     pub(super) fn of(samples: &[Sample]) -> Self {
         Self(array::from_fn(|index| {
             let Resource { name, growth_max, per_round } = RESOURCES[index];
@@ -55,7 +61,11 @@ impl Thirds {
                 let part = &samples[samples.len() * third / 3..samples.len() * (third + 1) / 3];
                 median(part.iter().map(|sample| sample[index]).collect()).expect("each third has a sample")
             });
-            Row { name, medians, last_max: medians[1] * growth_max + per_round * samples.len() as f64 / 3.0 }
+            ResourceMedians {
+                name,
+                medians,
+                last_max: medians[1] * growth_max + per_round * samples.len() as f64 / 3.0,
+            }
         }))
     }
 
@@ -65,11 +75,12 @@ impl Thirds {
     }
 }
 
-impl fmt::Display for Thirds {
+impl fmt::Display for MediansOfThirds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:16}{:>10}{:>10}{:>10}{:>8}{:>8}", "third", "first", "second", "last", "ratio", "limit")?;
-        for Row { name, medians: [first, second, last], last_max } in &self.0 {
-            let (ratio, limit) = (last / second, last_max / second);
+        for ResourceMedians { name, medians: [first, second, last], last_max } in &self.0 {
+            let ratio = last / second;
+            let limit = last_max / second;
             writeln!(f, "{name:16}{first:10.1}{second:10.1}{last:10.1}{ratio:8.3}{limit:8.2}")?;
         }
         Ok(())
@@ -81,9 +92,9 @@ mod tests {
     use super::*;
 
     /// Judges 90 rounds in which one resource varies.
-    fn thirds(resource: usize, value: impl Fn(u32) -> u32) -> Thirds {
+    fn thirds(resource: usize, value: impl Fn(u32) -> u32) -> MediansOfThirds {
         let sample = |round| array::from_fn(|index| if index == resource { value(round).into() } else { 100.0 });
-        Thirds::of(&Vec::from_iter((0..90).map(sample)))
+        MediansOfThirds::of(&Vec::from_iter((0..90).map(sample)))
     }
 
     #[test]
@@ -104,7 +115,7 @@ mod tests {
     fn metadata_may_grow_only_by_its_memory_of_deleted_topics() {
         let growing_by = |bytes| {
             let kib = |round| 1.0 + f64::from(round * bytes) / 1024.0;
-            Thirds::of(&Vec::from_iter((0..270).map(|round| [1.0, 1.0, 1.0, 1.0, 1.0, kib(round), 1.0])))
+            MediansOfThirds::of(&Vec::from_iter((0..270).map(|round| [1.0, 1.0, 1.0, 1.0, 1.0, kib(round), 1.0])))
         };
         assert_eq!([40, 70].map(|bytes| growing_by(bytes).grown().count()), [0, 1]);
     }

@@ -16,6 +16,7 @@ pub(crate) const MEASURING: &str = "docs/internals/measuring.md";
 
 const COMMITS: Figure = Figure::new(RATE.key, "commits/s");
 const P99_RATIO: Figure = Figure::new("p99_ratio", "producers' p99 over the usual one");
+/// Makes Chronik and Kafka use the same version of TLS and the same cipher.
 const ONE_CIPHER: &[&str] = &["ssl.enabled.protocols=TLSv1.3", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384"];
 
 // The introductions of sections in the docs.
@@ -29,13 +30,13 @@ const WITHOUT_IO_URING: &str = "One broker with 16 shards runs in the \
 
 #[rustfmt::skip]
 pub(crate) fn sections() -> Vec<Section> {
-    let fast = |sides| Setup { disk: Some(Disk::Fast), ..beside(sides) };
-    let slow = Setup { disk: Some(Disk::Ext4), ..beside(&[Kafka, KafkaFlush, Floor]) };
-    let kafka = &beside(&[Kafka]);
-    let three = &Setup { nodes: 3, ..beside(&[]) };
+    let fast = |sides| Setup { disk: Some(Disk::Fast), ..chronik_beside(sides) };
+    let slow = Setup { disk: Some(Disk::Ext4), ..chronik_beside(&[Kafka, KafkaFlush, Floor]) };
+    let kafka = &chronik_beside(&[Kafka]);
+    let three = &Setup { nodes: 3, ..chronik_beside(&[]) };
     let three_fast = &Setup { nodes: 3, ..fast(&[]) };
-    let transactional = &Setup { nodes: 3, settings: transactions::SETTINGS, ..beside(&[Kafka]) };
-    let secure = |protocol, settings, sides| Setup { protocol: Some(protocol), settings, ..beside(sides) };
+    let transactional = &Setup { nodes: 3, settings: transactions::SETTINGS, ..chronik_beside(&[Kafka]) };
+    let secure = |protocol, settings, sides| Setup { protocol: Some(protocol), settings, ..chronik_beside(sides) };
     let tls = &secure("SSL", ONE_CIPHER, &[Kafka]);
     vec![
         section("fast", "One broker with one shard, fast device", Some(PERFORMANCE),
@@ -44,7 +45,8 @@ pub(crate) fn sections() -> Vec<Section> {
             vec![load("paced", &fast(&[Floor])).seconds(1).rounds(11).goal(P99, Some(Floor), 2.0)]).introduction(TAIL),
         section("slow", "One broker with one shard, slow disk", Some(PERFORMANCE),
             loads("bulk,many-producers,unbatched,one-record", &slow, 2)),
-        // Three Kafka brokers saturate a small machine, and a ratio to that says nothing.
+        // This section has no Kafka. Three Kafka brokers saturate a small machine, so a ratio to them would say
+        // nothing.
         section("three", "Three brokers with one shard each, fast device", Some(PERFORMANCE),
             loads("bulk,many-producers,consumed,unbatched,large-batches", three_fast, 2)),
         section("everyday", "Everyday workloads on one shard, fast device", Some(PERFORMANCE),
@@ -78,7 +80,7 @@ pub(crate) fn sections() -> Vec<Section> {
             row("lz4", "librdkafka writes LZ4 batches of 64 KiB", kafka, |rig| whole_runs::compressed(rig, "lz4"), &[MB_PER_S, CPU]).real_producer(),
             row("zstd", "the same with zstd", kafka, |rig| whole_runs::compressed(rig, "zstd"), &[MB_PER_S, CPU]).real_producer(),
             row("rebalance", "a group of 100 members rebalances", kafka, whole_runs::rebalance, &[P50, CPU_EACH]).seconds(4),
-            row("commit", "128 groups commit offsets to a broker on one core", &Setup { is_on_one_core: true, ..beside(&[Kafka]) },
+            row("commit", "128 groups commit offsets to a broker on one core", &Setup { is_on_one_core: true, ..chronik_beside(&[Kafka]) },
                 whole_runs::commit, &[COMMITS, CPU_EACH]).seconds(4),
         ]),
         section("transactions", "Transactions and fetch sessions on three brokers", Some(MEASURING), vec![
@@ -87,7 +89,7 @@ pub(crate) fn sections() -> Vec<Section> {
             row("one-java", "one such producer", transactional, |rig| transactions::with_java(rig, 1), &[COMMIT_P50]).real_producer(),
             row("librdkafka", "32 producers of librdkafka", transactional, |rig| transactions::with_librdkafka(rig, 32), &[COMMITS]).real_producer(),
             row("one-librdkafka", "one such producer", transactional, |rig| transactions::with_librdkafka(rig, 1), &[COMMIT_P50]).real_producer(),
-            // The wide topic slows Kafka down for good, so this row comes last.
+            // This row comes last, because its topic of 5,000 partitions would slow Kafka down in all later rows.
             row("sessions", "a consumer of 5,000 partitions gets 100 records/s from one of them", transactional,
                 transactions::sessions, &[CPU_EACH]).real_producer(),
         ]).introduction(TRANSACTIONS),
@@ -102,23 +104,23 @@ pub(crate) fn sections() -> Vec<Section> {
                 &secure(connections::PROTOCOL, &[], &[Baseline]), connections::logins, &[P50, P99]),
         ]),
         section("replicas", "Compaction and replicas", Some(MEASURING), vec![
-            long("compaction", "10 GB of updates to 1,000 keys are compacted", long_tests::compaction, &[P99_RATIO])
+            long_test("compaction", "10 GB of updates to 1,000 keys are compacted", long_tests::compaction, &[P99_RATIO])
                 .goal(P99_RATIO, None, 1.2),
-            long("copy", "a replica of 5 GB is copied", long_tests::copy, &[Figure::new("rate_ratio", "rate over the disk's"), P99_RATIO]),
-            long("slow-follower", "one follower flushes 50 ms later", long_tests::slow_follower, &[P99_RATIO]),
-            long("sites", "an asynchronous site is 100 ms away, on a link without loss or limit", long_tests::sites, &[
+            long_test("copy", "a replica of 5 GB is copied", long_tests::copy, &[Figure::new("rate_ratio", "rate over the disk's"), P99_RATIO]),
+            long_test("slow-follower", "one follower flushes 50 ms later", long_tests::slow_follower, &[P99_RATIO]),
+            long_test("sites", "an asynchronous site is 100 ms away, on a link without loss or limit", long_tests::sites, &[
                 Figure::new("p50_ratio", "p50 of acks=-1 over that with the site nearby"),
                 Figure::new("lag_round_trips.p50", "p50 of the lag at 5 MB/s, in round trips"),
                 Figure::new("lag_round_trips.p99", "p99 of that lag"),
             ]),
-            long("follower-reads", "a consumer reads from a follower", long_tests::follower_reads, &[
+            long_test("follower-reads", "a consumer reads from a follower", long_tests::follower_reads, &[
                 Figure::new("waiting.unsafe.p50_ms_leader_and_follower.1", "p50 until it has a record, ms"),
                 Figure::new("waiting.unsafe.ratio", "that p50 over the leader's"),
                 Figure::new("after_the_ack.safe.ratio", "the same for a `safe` fetch that begins after the acknowledgement"),
             ]),
         ]),
         section("take-over", "Taking over from Kafka", Some(MEASURING), vec![
-            Row { needs_command: true, ..long("copier", "1 GB in 8 partitions is copied, and 1,000 partitions are promoted", long_tests::take_over, &[
+            Row { needs_command: true, ..long_test("copier", "1 GB in 8 partitions is copied, and 1,000 partitions are promoted", long_tests::take_over, &[
                 Figure::new("copy.copier_mb_per_s.median", "MB/s"),
                 Figure::new("copy.rate_ratio.median", "rate over a warm MirrorMaker's"),
                 Figure::new("copy.cpu_ratio.median", "CPU over MirrorMaker's"),
@@ -128,15 +130,15 @@ pub(crate) fn sections() -> Vec<Section> {
             ]) },
         ]),
         section("tiering", "Tiering", Some(MEASURING), vec![
-            long("frozen-store", "10 MB/s while the store is frozen", long_tests::with_minio, &[P99_RATIO]),
-            long("uploads", "half of the highest rate during uploads", long_tests::with_minio, &[P99_RATIO]),
-            long("discarded-uploads", "the same with a store that discards the records", long_tests::with_mock, &[P99_RATIO]),
-            long("cold-consumer", "librdkafka reads from the store", long_tests::with_minio,
+            long_test("frozen-store", "10 MB/s while the store is frozen", long_tests::tiering_with_minio, &[P99_RATIO]),
+            long_test("uploads", "half of the highest rate during uploads", long_tests::tiering_with_minio, &[P99_RATIO]),
+            long_test("discarded-uploads", "the same with a store that discards the records", long_tests::tiering_with_mock, &[P99_RATIO]),
+            long_test("cold-consumer", "librdkafka reads from the store", long_tests::tiering_with_minio,
                 &[Figure::new("rate_ratio", "rate over a plain download's"), Figure::new("bare_rate_ratio", "the same with bare fetches")]),
-            long("wiped-replica", "a wiped replica of 6 GB returns, of which 95 % are tiered", long_tests::with_minio,
+            long_test("wiped-replica", "a wiped replica of 6 GB returns, of which 95 % are tiered", long_tests::tiering_with_minio,
                 &[Figure::new("time_ratio", "time over that without tiering")]),
-            long("start", "10,000 tiered partitions start", long_tests::with_mock, &[Figure::new("requests", "requests to the store")]),
-            long("long-history", "a partition with 400,000 uploads is restored", long_tests::with_mock,
+            long_test("start", "10,000 tiered partitions start", long_tests::tiering_with_mock, &[Figure::new("requests", "requests to the store")]),
+            long_test("long-history", "a partition with 400,000 uploads is restored", long_tests::tiering_with_mock,
                 &[Figure::new("restore_requests.0", "requests to the store"), Figure::new("restore_requests.1", "the same with 100 uploads")]),
         ]).introduction(TIERING),
         section("without-io-uring", "Without io_uring", Some(MEASURING),
@@ -145,24 +147,24 @@ pub(crate) fn sections() -> Vec<Section> {
         section("more", "Further loads, which are not stored", None,
             loads("wide-steady,compressed,librdkafka,retention,fixed-rate,hot-partitions,tail-100,tail-quiet", &fast(&[Kafka, Floor]), 2)),
         section("scale", "Costs at scale, which are not stored", None, vec![
-            alone("many-shards", "1 to 64 shards: system calls, messages and flushes of a request; needs perf", scale::many_shards),
-            alone("many-connections", "8,000 connections that each send a record a second", scale::many_connections),
-            alone("many-groups", "10,000 groups: their memory, and their pause when the coordinator is killed", scale::many_groups),
-            alone("idle-partitions", "10,000 unused partitions: CPU, memory, and the time of a start", scale::idle_partitions),
-            alone("idle-cluster", "three brokers with 3,000 unused partitions", scale::idle_cluster),
-            alone("dead-leader", "a broker that leads 1,000 of 3,000 partitions is killed", scale::dead_leader),
-            alone("metadata-commit", "the time of a metadata change, and until all brokers know a topic", scale::metadata_commit),
-            alone("replication-lag", "the followers' lag at half of the rate that librdkafka reaches", scale::replication_lag),
-            alone("catch-up", "a small topic's latency while a follower catches up with 2 GB of another", scale::catch_up),
-            alone("scrub", "the scrubber's CPU time at its default rate", scale::scrub),
+            with_own_brokers("many-shards", "1 to 64 shards: system calls, messages and flushes of a request; needs perf", scale::many_shards),
+            with_own_brokers("many-connections", "8,000 connections that each send a record a second", scale::many_connections),
+            with_own_brokers("many-groups", "10,000 groups: their memory, and their pause when the coordinator is killed", scale::many_groups),
+            with_own_brokers("idle-partitions", "10,000 unused partitions: CPU, memory, and the time of a start", scale::idle_partitions),
+            with_own_brokers("idle-cluster", "three brokers with 3,000 unused partitions", scale::idle_cluster),
+            with_own_brokers("dead-leader", "a broker that leads 1,000 of 3,000 partitions is killed", scale::dead_leader),
+            with_own_brokers("metadata-commit", "the time of a metadata change, and until all brokers know a topic", scale::metadata_commit),
+            with_own_brokers("replication-lag", "the followers' lag at half of the rate that librdkafka reaches", scale::replication_lag),
+            with_own_brokers("catch-up", "a small topic's latency while a follower catches up with 2 GB of another", scale::catch_up),
+            with_own_brokers("scrub", "the scrubber's CPU time at its default rate", scale::scrub),
         ]),
     ]
 }
 
 type Measure = fn(&mut Rig) -> Result<Turns>;
 
-/// One broker with one shard, beside other sides.
-fn beside(others: &[Side]) -> Setup {
+/// The setup of one Chronik broker with one shard, which is compared with the `others`.
+fn chronik_beside(others: &[Side]) -> Setup {
     Setup { sides: others.iter().copied().chain([Chronik]).collect(), nodes: 1, shards: 1, ..Setup::default() }
 }
 
@@ -171,6 +173,7 @@ fn section(name: &'static str, title: &'static str, page: Option<&'static str>, 
     Section { name, title, introduction: "", page, rows: rows.into_iter().map(placed).collect() }
 }
 
+/// A row for each of the named loads in `names`, which are separated by commas.
 fn loads(names: &str, setup: &Setup, seconds: u32) -> Vec<Row> {
     names.split(',').map(|name| load(name, setup).seconds(seconds)).collect()
 }
@@ -185,12 +188,12 @@ fn row(name: &str, about: &'static str, setup: &Setup, measure: Measure, shown: 
     Row { shown: shown.to_vec(), rounds: 4, ..Row::new(name, about, setup.clone(), Method::OnRig(measure)) }
 }
 
-/// A long test has its own brokers and rounds.
-fn long(name: &str, about: &'static str, measure: Measure, shown: &[Figure<'static>]) -> Row {
+/// A row that runs a long test once. The test starts its own brokers, and repeats its measurement itself.
+fn long_test(name: &str, about: &'static str, measure: Measure, shown: &[Figure<'static>]) -> Row {
     row(name, about, &Setup::default(), measure, shown).rounds(1)
 }
 
-fn alone(name: &str, about: &'static str, measure: fn() -> Result<serde_json::Value>) -> Row {
+fn with_own_brokers(name: &str, about: &'static str, measure: fn() -> Result<serde_json::Value>) -> Row {
     Row::new(name, about, Setup::default(), Method::Alone(measure))
 }
 

@@ -37,7 +37,7 @@ import org.apache.logging.log4j.core.config.Configurator;
 public final class Workers {
     private static final Duration POLL = Duration.ofMillis(100);
     private static final long JOIN_SECONDS_MAX = 90;
-    /** With the default of 50 MiB, Kafka reads a long backlog much more slowly. */
+    /** The consumers' fetch.max.bytes. With the default of 50 MiB, Kafka serves a long backlog much more slowly. */
     private static final int FETCH_BYTES = 1 << 20;
 
     private final String bootstrap;
@@ -126,7 +126,7 @@ public final class Workers {
         }
     }
 
-    /** Returns the number of records that are accepted. */
+    /** Polls once, releases the failing records and accepts the others. Returns the number of accepted records. */
     private int poll(KafkaShareConsumer<byte[], byte[]> consumer) {
         var polled = consumer.poll(POLL);
         if (failingPercent == 0) {
@@ -141,7 +141,7 @@ public final class Workers {
         return accepted;
     }
 
-    /** The times count from the poll, so that late wake-ups do not add up. */
+    /** Waits workNs for each polled record. All deadlines count from the poll, so that late wake-ups do not add up. */
     private void process(int count, long workNs) {
         long polledNs = System.nanoTime();
         int step = workNs == 0 ? count : 1;

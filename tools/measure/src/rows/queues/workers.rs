@@ -1,4 +1,4 @@
-//! Drives `Workers.java`, which describes its commands.
+//! Controls the Java share consumers of `Workers.java`. That file describes the commands that this module sends.
 //!
 //! Invariants: a rate counts only if the broker refused no acknowledgement meanwhile, and the backlog lasted.
 
@@ -15,30 +15,33 @@ use crate::jvm::Jvm;
 use crate::topics::LIMIT;
 use crate::turns::{CPU_EACH, RATE, Turn};
 
-/// The unmeasured beginning of a turn, after each consumer has got records.
-const RUN_UP: Duration = Duration::from_millis(500);
+/// How long a new group runs before the measurement begins, counted from when each consumer has got records.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 const COUNT_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The size of a share group, and the behaviour of its consumers.
 #[derive(Clone, Copy)]
-pub(super) struct Group {
+pub(super) struct GroupSettings {
     pub consumers: u32,
-    /// For each record.
+    /// The time that a consumer spends on each record.
     pub work_ms: u32,
     pub poll_records: u32,
     pub acquire_mode: &'static str,
-    /// These records are released in each delivery, until the group gives them up.
+    /// The percentage of records that the consumers release on every delivery, until the delivery limit is reached.
     pub failing_percent: u32,
 }
 
-/// What a group has done since it began.
+/// The totals of a share group since its start, as `Workers.java` reports them.
 #[derive(Deserialize)]
-pub(super) struct Tally {
+pub(super) struct GroupTotals {
     clock_s: f64,
     pub records: u32,
+    /// How often the broker has refused acknowledgements.
     refusals: u32,
     pub longest_pause_ms: f64,
 }
 
+/// The JVM that runs the share consumers, and the backlog that they read.
 pub(super) struct Workers {
     jvm: Jvm,
     backlog: Backlog,
@@ -49,29 +52,30 @@ impl Workers {
         Ok(Workers { jvm: Jvm::start("Workers")?, backlog })
     }
 
-    /// Runs a new group until `observe` returns.
-    pub(super) fn with<T>(
+    /// Starts a new share group, calls `observe` while the group consumes, and then closes the group's consumers.
+    pub(super) fn with_new_group<T>(
         &mut self,
         bootstrap: &str,
-        group: Group,
+        group: GroupSettings,
         observe: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        let Group { consumers, work_ms, poll_records, acquire_mode, failing_percent } = group;
+        let GroupSettings { consumers, work_ms, poll_records, acquire_mode, failing_percent } = group;
         let topic = self.backlog.topic;
         self.ask(&format!(
             "join {bootstrap} {topic} {consumers} {work_ms} {poll_records} {acquire_mode} {failing_percent}"
         ))?;
-        std::thread::sleep(RUN_UP);
+        std::thread::sleep(SETTLE_TIME);
         let observed = observe(self);
         self.ask("leave")?;
         observed
     }
 
-    /// Ends early if the backlog is about to run out.
+    /// Measures the running group's rate and the brokers' CPU time for `seconds`, or until it has read 90 % of the
+    /// backlog.
     pub(super) fn measure(&mut self, cluster: &Cluster, seconds: u32) -> Result<Turn> {
         let backlog = self.backlog.records;
         let first = self.ask("count")?;
-        let is_over = |it: &Tally| it.clock_s - first.clock_s >= seconds.into() || it.records > backlog / 10 * 9;
+        let is_over = |it: &GroupTotals| it.clock_s - first.clock_s >= seconds.into() || it.records > backlog / 10 * 9;
         let limit = LIMIT + Duration::from_secs(seconds.into());
         let (last, usage) = Usage::during(cluster, || self.count_until(limit, is_over))?;
         ensure!(last.refusals == first.refusals, "{} refused acknowledgements", cluster.bootstrap());
@@ -81,11 +85,15 @@ impl Workers {
         Ok(Turn::default().with(RATE, rate).with(CPU_EACH, usage.cpu_seconds * 1e6 / records))
     }
 
-    pub(super) fn count_until(&mut self, limit: Duration, is_over: impl Fn(&Tally) -> bool) -> Result<Tally> {
+    pub(super) fn count_until(
+        &mut self,
+        limit: Duration,
+        is_over: impl Fn(&GroupTotals) -> bool,
+    ) -> Result<GroupTotals> {
         poll(limit, COUNT_INTERVAL, "the consumers get records", || Ok(Some(self.ask("count")?).filter(&is_over)))
     }
 
-    pub(super) fn ask(&mut self, command: &str) -> Result<Tally> {
+    pub(super) fn ask(&mut self, command: &str) -> Result<GroupTotals> {
         Ok(serde_json::from_str(&self.jvm.ask(command)?)?)
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::{BUSY_RATE, PARTITIONS, RECORD_BYTES, RECORDS, Step, WIDE_TOPIC, Window};
+use super::{BUSY_RATE, MeasuredWindow, PARTITIONS, RECORD_BYTES, RECORDS_PER_TRANSACTION, StepTimes, WIDE_TOPIC};
 use crate::jvm::Jvm;
 
 pub(super) struct Java(Jvm);
@@ -18,9 +18,12 @@ impl Java {
         bootstrap: &str,
         topic: &str,
         producers: usize,
-        measure: impl FnOnce() -> Result<Window>,
-    ) -> Result<(Window, Vec<Vec<Step>>)> {
-        self.run(&format!("transact {bootstrap} {topic} {PARTITIONS} {RECORD_BYTES} {producers} {RECORDS}"), measure)
+        measure: impl FnOnce() -> Result<MeasuredWindow>,
+    ) -> Result<(MeasuredWindow, Vec<Vec<StepTimes>>)> {
+        self.run(
+            &format!("transact {bootstrap} {topic} {PARTITIONS} {RECORD_BYTES} {producers} {RECORDS_PER_TRANSACTION}"),
+            measure,
+        )
     }
 
     /// Produces and consumes until `measure` returns. Returns one list, with a step for each record.
@@ -28,12 +31,16 @@ impl Java {
         &mut self,
         bootstrap: &str,
         partitions: i32,
-        measure: impl FnOnce() -> Result<Window>,
-    ) -> Result<(Window, Vec<Vec<Step>>)> {
+        measure: impl FnOnce() -> Result<MeasuredWindow>,
+    ) -> Result<(MeasuredWindow, Vec<Vec<StepTimes>>)> {
         self.run(&format!("tail {bootstrap} {WIDE_TOPIC} {partitions} {RECORD_BYTES} {BUSY_RATE}"), measure)
     }
 
-    fn run(&mut self, load: &str, measure: impl FnOnce() -> Result<Window>) -> Result<(Window, Vec<Vec<Step>>)> {
+    fn run(
+        &mut self,
+        load: &str,
+        measure: impl FnOnce() -> Result<MeasuredWindow>,
+    ) -> Result<(MeasuredWindow, Vec<Vec<StepTimes>>)> {
         let answer = self.0.ask(load)?;
         ensure!(answer == "running", "the Java clients answered {answer:?} to {load:?}");
         let window = measure()?;

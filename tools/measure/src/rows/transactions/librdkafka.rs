@@ -12,7 +12,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedPr
 use rdkafka::types::RDKafkaRespErr;
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
-use super::{PARTITIONS, RECORD_BYTES, RECORDS, Step, Window, now_us};
+use super::{MeasuredWindow, PARTITIONS, RECORD_BYTES, RECORDS_PER_TRANSACTION, StepTimes, now_us};
 use crate::topics::LIMIT;
 
 type Transactional = ThreadedProducer<DefaultProducerContext>;
@@ -29,9 +29,10 @@ pub(super) fn transact(
     bootstrap: &str,
     topic: &str,
     producers: usize,
-    measure: impl FnOnce() -> Result<Window>,
-) -> Result<(Window, Vec<Vec<Step>>)> {
-    let (is_over, (starting, all_started)) = (&AtomicBool::new(false), channel());
+    measure: impl FnOnce() -> Result<MeasuredWindow>,
+) -> Result<(MeasuredWindow, Vec<Vec<StepTimes>>)> {
+    let is_over = &AtomicBool::new(false);
+    let (starting, all_started) = channel();
     let produce = |number, starting: Sender<()>| {
         let producer: Transactional =
             config(bootstrap).set("transactional.id", format!("{topic}-{number}")).create()?;
@@ -56,10 +57,10 @@ pub(super) fn transact(
     })
 }
 
-fn commit_one(producer: &Transactional, topic: &str, number: usize, earlier: usize) -> Result<Step> {
+fn commit_one(producer: &Transactional, topic: &str, number: usize, earlier: usize) -> Result<StepTimes> {
     let begun_us = now_us();
     producer.begin_transaction()?;
-    for record in earlier * RECORDS..(earlier + 1) * RECORDS {
+    for record in earlier * RECORDS_PER_TRANSACTION..(earlier + 1) * RECORDS_PER_TRANSACTION {
         let value = format!("{:RECORD_BYTES$}", format!("{number} {record}"));
         let partition = ((number + record % 2) % PARTITIONS).try_into()?;
         let record = BaseRecord::<(), _>::to(topic).partition(partition).payload(&value);
@@ -71,22 +72,24 @@ fn commit_one(producer: &Transactional, topic: &str, number: usize, earlier: usi
     ensure!(code == RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR, "cannot flush: {code:?}");
     let flushed_us = now_us();
     producer.commit_transaction(LIMIT)?;
-    Ok(Step { begun_us, flushed_us, ended_us: now_us() })
+    Ok(StepTimes { begun_us, flushed_us, ended_us: now_us() })
 }
 
 /// Fails unless a `read_committed` consumer gets the records of these transactions, in order and without duplicates.
-pub(super) fn require_records(bootstrap: &str, topic: &str, committed: &[Vec<Step>]) -> Result<()> {
+pub(super) fn require_records(bootstrap: &str, topic: &str, committed: &[Vec<StepTimes>]) -> Result<()> {
     let mut config = config(bootstrap);
     config.set("group.id", "unused").set("enable.auto.commit", "false").set("isolation.level", "read_committed");
     // The defaults make the consumer pause for a second when its queue is full, and delay its end.
     config.set("fetch.queue.backoff.ms", "10").set("fetch.wait.max.ms", "20");
-    let (consumer, mut partitions): (BaseConsumer, _) = (config.create()?, TopicPartitionList::new());
+    let consumer: BaseConsumer = config.create()?;
+    let mut partitions = TopicPartitionList::new();
     for partition in 0..PARTITIONS.try_into()? {
         partitions.add_partition_offset(topic, partition, Offset::Offset(0))?;
     }
     consumer.fetch_metadata(Some(topic), LIMIT)?;
     consumer.assign(&partitions)?;
-    let (mut ledger, started) = (Ledger::new(committed.iter().map(Vec::len)), Instant::now());
+    let mut ledger = Ledger::new(committed.iter().map(Vec::len));
+    let started = Instant::now();
     while ledger.missing > 0 {
         let lacks = || format!("{topic} at {bootstrap} lacks {} committed records", ledger.missing);
         let message = consumer.poll(LIMIT.saturating_sub(started.elapsed())).with_context(lacks)??;
@@ -106,13 +109,14 @@ struct Ledger {
 
 impl Ledger {
     fn new(transactions: impl Iterator<Item = usize>) -> Ledger {
-        let producers: Vec<_> = transactions.map(|count| (count * RECORDS, [0, 1])).collect();
+        let producers: Vec<_> = transactions.map(|count| (count * RECORDS_PER_TRANSACTION, [0, 1])).collect();
         Ledger { missing: producers.iter().map(|(records, _)| records).sum(), producers }
     }
 
     fn take(&mut self, value: &str) -> Result<()> {
         let (producer, record) = value.trim_end().split_once(' ').context("a foreign record")?;
-        let (producer, record): (usize, usize) = (producer.parse()?, record.parse()?);
+        let producer: usize = producer.parse()?;
+        let record: usize = record.parse()?;
         let (records, next) = self.producers.get_mut(producer).context("a foreign producer")?;
         let next = &mut next[record % 2];
         ensure!(record < *records, "producer {producer} has not committed record {record}");
@@ -130,11 +134,11 @@ mod tests {
     #[test]
     fn gaps_duplicates_and_uncommitted_records_are_found() {
         let mut ledger = Ledger::new([1, 1].into_iter());
-        (0..RECORDS).for_each(|record| ledger.take(&format!("0 {record}   ")).unwrap());
+        (0..RECORDS_PER_TRANSACTION).for_each(|record| ledger.take(&format!("0 {record}   ")).unwrap());
         ledger.take("1 1").unwrap();
         for wrong in ["0 10", "1 1", "1 2", "2 0", ""] {
             assert!(ledger.take(wrong).is_err(), "{wrong}");
         }
-        assert_eq!(ledger.missing, RECORDS - 1);
+        assert_eq!(ledger.missing, RECORDS_PER_TRANSACTION - 1);
     }
 }
