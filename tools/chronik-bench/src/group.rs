@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use kafka_client::group::Member;
+use kafka_client::requests;
 use kafka_client::wire::{Wire, address};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    DeleteGroupsRequest, FindCoordinatorRequest, JoinGroupRequest, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetFetchRequest, SyncGroupRequest,
+    JoinGroupRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -157,14 +157,14 @@ pub(crate) fn create(name: &str, plan: &Plan, start_offsets: &[i64]) -> Result<(
 /// Deletes a group that its members have left. Monitoring would otherwise report its lag for days.
 pub(crate) fn delete(name: &str, options: &Options) -> Result<()> {
     let member = Member::new(name);
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![member.group().clone()]);
+    let request = requests::delete_group(name);
     let mut wire = connect(&coordinator(&member, &mut bootstrap(options)?)?, &options.login())?;
     wire.call(&request, DELETE_VERSION_MAX)?.results.iter().try_for_each(|it| check("DeleteGroups", it.error_code))
 }
 
 /// Asks for the address of the group's coordinator, without retrying.
 pub(crate) fn coordinator(member: &Member, wire: &mut Wire) -> Result<String> {
-    let found = wire.call(&FindCoordinatorRequest::default().with_key(member.group().0.clone()), FIND_VERSION_MAX)?;
+    let found = wire.call(&requests::find_group_coordinator(member.group()), FIND_VERSION_MAX)?;
     check("FindCoordinator", found.error_code).map(|()| address(&found.host, found.port))
 }
 

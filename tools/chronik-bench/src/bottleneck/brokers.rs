@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use extensions::LOAD_TAG;
 use extensions::load::{Answer, Counters, Question, Shard, Times, machine_id};
-use kafka_client::Settings;
 use kafka_client::wire::Wire;
+use kafka_client::{Settings, requests};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{ApiKey, DescribeClusterRequest};
+use kafka_protocol::messages::ApiKey;
 
 use super::facts::{BrokerLoad, LatencySummary, ProcessUsage, ThreadUsage, UnmeasuredReason, growth_ratio};
 
@@ -27,7 +27,7 @@ pub(super) fn connect(address: &str, login: &Settings) -> Result<Wire, Unmeasure
 /// Asks the broker for its counters, through a tagged field that Chronik adds to DescribeCluster.
 pub(super) fn read_counters(wire: &mut Wire) -> Result<Counters, UnmeasuredReason> {
     let question = serde_json::to_vec(&Question { counters: true, busiest: None }).expect("it is plain data");
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(LOAD_TAG, question.into());
+    let request = requests::describe_cluster_extension(LOAD_TAG, question);
     let response = wire.call(&request, 0).map_err(|_| UnmeasuredReason::NoAnswer)?;
     match ResponseError::try_from_code(response.error_code) {
         None => {}

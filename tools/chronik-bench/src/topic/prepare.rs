@@ -9,11 +9,10 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use anyhow::{Result, bail, ensure};
-use kafka_client::requests::{self, text, topic_name};
+use kafka_client::requests::{self, topic_name};
 use kafka_client::wire::{Wire, address, error_name};
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest};
+use kafka_protocol::messages::ApiKey;
 
 use super::{At, Topics, lookup, metadata, offsets};
 use crate::client::{bootstrap, connect, explain};
@@ -120,11 +119,7 @@ fn check_layout(topics: &Topics, options: &Options) -> Result<()> {
 }
 
 fn configs(wire: &mut Wire, topic: &str) -> Result<BTreeMap<String, String>> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(topic))
-        .with_configuration_keys(None);
-    let response = wire.call(&DescribeConfigsRequest::default().with_resources(vec![resource]), CONFIGS_VERSION_MAX)?;
+    let response = wire.call(&requests::describe_configs((TOPIC_RESOURCE, topic), None), CONFIGS_VERSION_MAX)?;
     let result = kafka_client::cluster::only(response.results)?;
     kafka_client::check(&format!("cannot check the configs of topic {topic}"), result.error_code, None)?;
     Ok(result.configs.into_iter().filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect())

@@ -5,8 +5,9 @@ use std::process::{Child, Command, Stdio};
 
 use harness::broker::Options;
 use harness::cluster::Cluster;
+use harness::requests;
 use harness::wire::Wire;
-use kafka_protocol::messages::{ListGroupsRequest, MetadataRequest};
+use kafka_protocol::messages::ListGroupsRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -44,7 +45,7 @@ impl Rig {
 
     fn topics(&self) -> Vec<String> {
         let mut wire = Wire::greet(&self.cluster.bootstrap(), "test").expect("the rig works");
-        let topics = wire.call(&MetadataRequest::default().with_topics(None), 9).expect("the rig works").topics;
+        let topics = wire.call(&requests::metadata_of_all_topics(), 9).expect("the rig works").topics;
         topics.into_iter().filter(|it| !it.is_internal).map(|it| it.name.expect("the rig works").to_string()).collect()
     }
 }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use kafka_client::requests::topic_name;
+use kafka_client::requests::{self, topic_name};
 use kafka_client::wire::{self, Wire};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use model::ProducerId;
 use rustix::event::PollFd;
 
@@ -245,7 +245,7 @@ fn batch_results(batches: &[Batch], response: &ProduceResponse, plan: &Plan) -> 
 }
 
 fn init_producer_id(wire: &mut Wire) -> Result<(ProducerId, i16)> {
-    let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX);
+    let request = requests::init_idempotent_producer().with_transaction_timeout_ms(i32::MAX);
     wait::until("the brokers give no producer id", || {
         let response = wire.call(&request, INIT_PRODUCER_ID_VERSION_MAX)?;
         match ResponseError::try_from_code(response.error_code) {
