@@ -53,7 +53,7 @@ impl DeleteOffsets {
         });
         if let Some(topic) = self.topic.iter().find(|topic| offsets.keys().all(|it| it.topic != **topic)) {
             return Err(format!(
-                "group {group} has no such offsets in {topic}; `chronik group seek --topic` gives it some"
+                "group {group} has no offsets in the chosen partitions of {topic}; nothing was deleted"
             )
             .into());
         }
