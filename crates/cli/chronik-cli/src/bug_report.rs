@@ -1,10 +1,11 @@
 //! `chronik bug-report`: collects what a bug report needs into one text file.
 //!
-//! The parts come from the [`cluster`], from this [`machine`], and from each [`broker`] on it.
-//! *Invariants*: a part that cannot be had is listed with the reason, and stops no other part. No settings file, key,
-//! command line, environment or data file is copied: the parts are what the programs print, and these print neither
-//! secrets nor records. [`redact`] is a second guard.
-//! *Why plain text*: the user can read and edit all of it before sending it.
+//! The report's sections describe the [`cluster`], this [`machine`], and each [`broker`] on this machine.
+//! *Invariants*: a section that cannot be collected is listed with the reason, and the others are still collected. No
+//! settings file, key, command line, environment or data file is copied: the sections hold what programs print, and
+//! these programs print neither secrets nor records. As a second guard, [`redact`] removes lines that look like
+//! secrets.
+//! *Why plain text*: the user can read and edit the whole report before sending it.
 
 mod broker;
 mod capture;
@@ -19,12 +20,12 @@ use operator::table::printable;
 use operator::{Common, Outcome, note};
 use serde_json::json;
 
-use crate::output_file::{OutputFile, PRIVATE, dated};
+use crate::output_file::{OutputFile, PRIVATE_MODE, timestamped_name};
 use crate::process::BrokerProcess;
 use crate::terminal::show;
 
-const INSTALLED_SETTINGS: &str = "/etc/chronik/chronik.toml";
-const ADVICE: &str = "\
+const INSTALLED_SETTINGS_PATH: &str = "/etc/chronik/chronik.toml";
+const ADVICE_BEFORE_SENDING: &str = "\
 Logs, checks and metrics are those of this machine only: run this command on each broker that is involved.
 The file has no passwords, keys or records. It names hosts, users, clients, topics and groups, so read it before you
 send it. Add what you did, what you expected, and when it happened.";
@@ -47,60 +48,67 @@ pub(crate) struct Args {
     common: Common,
 }
 
-/// A text, or why it is missing.
-type Content = Result<String, String>;
+/// The text of a section of the report, or the reason why the text could not be collected.
+type SectionText = Result<String, String>;
 
-struct Part {
+/// A titled section of the report. Its text has passed through [`redact`].
+struct Section {
     title: String,
-    content: Content,
+    content: SectionText,
 }
 
-impl Part {
-    fn new(title: impl AsRef<str>, content: Content) -> Part {
-        let content = content.map(|text| redact::lines(&text)).map_err(|why| redact::lines(why.trim()));
-        Part { title: printable(title.as_ref()), content }
+impl Section {
+    fn new(title: impl AsRef<str>, content: SectionText) -> Section {
+        let content =
+            content.map(|text| redact::without_secrets(&text)).map_err(|why| redact::without_secrets(why.trim()));
+        Section { title: printable(title.as_ref()), content }
     }
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let default = || dated(&format!("bug-report-{}", machine::name()), "txt");
-    let file = OutputFile::new(args.output.clone().unwrap_or_else(default), PRIVATE)?;
+    let default = || timestamped_name(&format!("bug-report-{}", machine::name()), "txt");
+    let file = OutputFile::new(args.output.clone().unwrap_or_else(default), PRIVATE_MODE)?;
     note("examining this machine");
-    let mut parts = machine::parts();
-    parts.extend(args.parts_of_brokers());
-    parts.extend(args.log.iter().map(|path| Part::new(format!("log {}", path.display()), capture::log(path))));
+    let mut sections = machine::sections();
+    sections.extend(args.sections_of_brokers());
+    sections
+        .extend(args.log.iter().map(|path| Section::new(format!("log {}", path.display()), capture::broker_log(path))));
     note(format_args!("asking {}", args.common.client().cluster_name()));
-    parts.extend(cluster::parts(&args.common));
+    sections.extend(cluster::sections(&args.common));
 
-    let held = Vec::from_iter(parts.iter().filter_map(|part| Some((&part.title, part.content.as_ref().ok()?))));
-    let missing = Vec::from_iter(parts.iter().filter_map(|part| Some((&part.title, part.content.as_ref().err()?))));
+    let collected = Vec::from_iter(sections.iter().filter_map(|part| Some((&part.title, part.content.as_ref().ok()?))));
+    let missing = Vec::from_iter(sections.iter().filter_map(|part| Some((&part.title, part.content.as_ref().err()?))));
     let mut contents = "The report holds:\n".to_owned();
-    contents.extend(held.iter().map(|(title, text)| format!("  {title} ({})\n", units::size(text.len() as u64))));
+    contents.extend(collected.iter().map(|(title, text)| format!("  {title} ({})\n", units::size(text.len() as u64))));
     contents.extend((!missing.is_empty()).then_some("It lacks:\n"));
     contents.extend(missing.iter().map(|(title, why)| format!("  {title}: {}\n", why.replace('\n', "\n    "))));
 
     let now = chrono::Utc::now().format("%F %T UTC");
     let mut report =
         format!("Bug report of {}, {now}, by chronik {}\n\n{contents}", machine::name(), program::version::text());
-    report.extend(held.iter().map(|(title, text)| format!("\n===== {title} =====\n{text}\n")));
+    report.extend(collected.iter().map(|(title, text)| format!("\n===== {title} =====\n{text}\n")));
     file.write(report.as_bytes())?;
 
     let json = json!({
         "file": file.name(),
-        "parts": Vec::from_iter(held.iter().map(|(title, _)| title)),
+        "parts": Vec::from_iter(collected.iter().map(|(title, _)| title)),
         "missing": Vec::from_iter(missing.iter().map(|(title, why)| json!({"part": title, "why": why}))),
     });
-    show(&args.common, json, format_args!("{contents}\n{ADVICE}\n\nwrote {}", printable(&file.name())))
+    show(&args.common, json, format_args!("{contents}\n{ADVICE_BEFORE_SENDING}\n\nwrote {}", printable(&file.name())))
 }
 
 impl Args {
-    fn parts_of_brokers(&self) -> Vec<Part> {
+    /// Examines the brokers that the flags select, or else all that run on this machine. If none runs, examines the
+    /// installed settings file.
+    fn sections_of_brokers(&self) -> Vec<Section> {
         if let Some(settings) = &self.config {
-            return broker::stopped(settings);
+            return broker::sections_of_stopped(settings);
         }
         match if self.pid.is_empty() { BrokerProcess::all() } else { self.pid.clone() } {
-            none if none.is_empty() => broker::stopped(Path::new(INSTALLED_SETTINGS)),
-            running => running.into_iter().flat_map(|process| broker::running(process, &self.common)).collect(),
+            none if none.is_empty() => broker::sections_of_stopped(Path::new(INSTALLED_SETTINGS_PATH)),
+            running => {
+                running.into_iter().flat_map(|process| broker::sections_of_running(process, &self.common)).collect()
+            }
         }
     }
 }

@@ -19,7 +19,7 @@ use operator::{Outcome, Verdict, note};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use crate::Result;
-use crate::process::{SERVER, installed_server};
+use crate::process::{SERVER_PROGRAM, installed_server};
 use crate::profile::{self, DEV, DevProfile, at};
 use crate::stop::Stop;
 use crate::terminal::{say, table};
@@ -149,9 +149,9 @@ impl Args {
             .process_group(0);
         // SAFETY: prctl is a plain system call, which a forked child may make.
         unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) };
-        let process = command
-            .spawn()
-            .map_err(|error| format!("cannot start {SERVER}, which must be beside this program or in PATH: {error}"))?;
+        let process = command.spawn().map_err(|error| {
+            format!("cannot start {SERVER_PROGRAM}, which must be beside this program or in PATH: {error}")
+        })?;
         Ok(Broker { id, port, log, process })
     }
 

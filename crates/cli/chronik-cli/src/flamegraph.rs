@@ -1,8 +1,9 @@
 //! `chronik flamegraph`: draws where a broker on this machine spends its CPU time.
 //!
-//! [`perf`] takes the samples, [`symbols`] finds the names in a program that was replaced, and [`stacks`] draws.
-//! *Why not in the server*: the sandbox of its systemd unit forbids sampling, and the library that draws is under the
-//! CDDL.
+//! [`perf`] takes the samples, [`symbols`] finds function names in a program that an upgrade has replaced, and
+//! [`stacks`] draws the graph.
+//! *Why not in the server*: the sandbox of the server's systemd unit forbids sampling, and the drawing library has the
+//! CDDL licence.
 
 mod perf;
 mod stacks;
@@ -14,19 +15,21 @@ use std::time::Duration;
 use operator::{Outcome, Verdict, note};
 use units::{count, thousands};
 
-use self::perf::{Sampling, Unwinding};
+use self::perf::{Sampler, Unwinding};
 use self::stacks::Stacks;
 use crate::Result;
-use crate::output_file::{OutputFile, PRIVATE, PUBLIC, dated};
-use crate::process::{BrokerProcess, SERVER};
+use crate::output_file::{OutputFile, PRIVATE_MODE, PUBLIC_MODE, timestamped_name};
+use crate::process::{BrokerProcess, SERVER_PROGRAM};
 use crate::stop::Stop;
 
-/// A picture of fewer samples shows only chance.
+/// The fewest samples from which a graph is drawn. A graph of fewer would show only noise.
 const SAMPLES_MIN: u64 = 20;
-/// A broker that keeps fewer processors busy than this mostly runs its timers.
+/// The command warns that the broker was almost idle if it kept fewer processors busy than this. The graph then shows
+/// mostly timers.
 const BUSY_PROCESSORS_MIN: f64 = 0.05;
-/// A C library without frame pointers breaks some stacks of any build.
-const WHOLE_SHARE_MIN: f64 = 0.7;
+/// The command warns of missing callers if a smaller fraction of the samples has a complete stack. The limit is well
+/// below 1, because a C library without frame pointers breaks some stacks of any build.
+const COMPLETE_FRACTION_MIN: f64 = 0.7;
 const THREADS_SHOWN: usize = 5;
 
 #[derive(clap::Args)]
@@ -52,35 +55,39 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let sampling = Sampling::new(args.brokers()?, args.shard, args.call_graph, args.duration)?;
-    let picture = OutputFile::new(args.output.clone().unwrap_or_else(|| dated("flamegraph", "svg")), PUBLIC)?;
-    let perf_data = args.perf_data.clone().map(|path| OutputFile::new(path, PRIVATE)).transpose()?;
+    let sampler = Sampler::new(args.brokers()?, args.shard, args.call_graph, args.duration)?;
+    let picture =
+        OutputFile::new(args.output.clone().unwrap_or_else(|| timestamped_name("flamegraph", "svg")), PUBLIC_MODE)?;
+    let perf_data = args.perf_data.clone().map(|path| OutputFile::new(path, PRIVATE_MODE)).transpose()?;
 
-    let recording = sampling.record(&Stop::on_signals())?;
-    let stacks = sampling.stacks_of(&recording)?;
+    let recording = sampler.record(&Stop::on_signals())?;
+    let stacks = sampler.stacks_of(&recording)?;
     let samples = count(thousands(stacks.samples()), "sample");
-    let taken = format!("{samples} of {sampling} in {:.1} s", recording.length.as_secs_f64());
+    let taken = format!("{samples} of {sampler} in {:.1} s", recording.length.as_secs_f64());
     if stacks.samples() < SAMPLES_MIN {
         return Err(format!("nothing to draw from {taken}: give the broker load, or use a longer --duration").into());
     }
-    let summary = format!("{taken}; {:.1} % have a whole stack", stacks.whole_share() * 100.0);
+    let summary = format!("{taken}; {:.1} % have a whole stack", stacks.complete_fraction() * 100.0);
     picture.write(&stacks.draw(&summary)?[..])?;
     if let Some(file) = perf_data {
         file.write(&recording.data)?;
     }
 
-    let samples_per_processor = f64::from(sampling.frequency_hz) * recording.length.as_secs_f64();
+    let samples_per_processor = f64::from(sampler.frequency_hz) * recording.length.as_secs_f64();
     note(summary);
-    note(format_args!("busiest threads, in % of a processor: {}", busiest(&stacks, samples_per_processor)));
+    note(format_args!(
+        "busiest threads, in % of a processor: {}",
+        describe_busiest_threads(&stacks, samples_per_processor)
+    ));
     if stacks.samples() as f64 / samples_per_processor < BUSY_PROCESSORS_MIN {
         note("these threads were almost idle: record under load to find a bottleneck");
     }
-    let is_whole = stacks.whole_share() >= WHOLE_SHARE_MIN;
-    if !is_whole {
+    let has_complete_stacks = stacks.complete_fraction() >= COMPLETE_FRACTION_MIN;
+    if !has_complete_stacks {
         note(format_args!("the picture lacks many callers: {}", args.call_graph.remedy()));
     }
     note(format_args!("wrote {}; open it in a browser", picture.name()));
-    Ok(Verdict::fine_if(is_whole))
+    Ok(Verdict::fine_if(has_complete_stacks))
 }
 
 impl Args {
@@ -89,22 +96,24 @@ impl Args {
             return Ok(self.pid.clone());
         }
         match &BrokerProcess::all()[..] {
-            [] => Err(format!("this user sees no running {SERVER}: run this on the broker's machine, with sudo")),
+            [] => {
+                Err(format!("this user sees no running {SERVER_PROGRAM}: run this on the broker's machine, with sudo"))
+            }
             [only] => Ok(vec![*only]),
             several => Err(format!(
-                "the processes {} are brokers: choose with --pid. `pgrep -a {SERVER}` shows their flags",
-                list(several.iter().map(|broker| broker.pid))
+                "the processes {} are brokers: choose with --pid. `pgrep -a {SERVER_PROGRAM}` shows their flags",
+                comma_separated(several.iter().map(|broker| broker.pid))
             )),
         }
     }
 }
 
-fn busiest(stacks: &Stacks, samples_per_processor: f64) -> String {
+fn describe_busiest_threads(stacks: &Stacks, samples_per_processor: f64) -> String {
     let shown = |(name, samples)| format!("{name} {:.0}", samples as f64 / samples_per_processor * 100.0);
     Vec::from_iter(stacks.busiest_threads().into_iter().take(THREADS_SHOWN).map(shown)).join(", ")
 }
 
-/// Ids as `--pid` takes them.
-fn list(ids: impl Iterator<Item = u32>) -> String {
+/// Joins process or thread ids with commas, as `--pid` takes them.
+fn comma_separated(ids: impl Iterator<Item = u32>) -> String {
     Vec::from_iter(ids.map(|id| id.to_string())).join(",")
 }

@@ -1,6 +1,7 @@
-//! The file that a command writes after long work.
+//! Writes the result of a long-running command, such as a flame graph or a bug report, to a file.
 //!
-//! *Invariants*: a wrong path is reported before the work. An earlier file stays until the new one is whole.
+//! *Invariants*: a path that cannot be written is reported before the command begins its work. An existing file is
+//! replaced only when the new one is complete.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read};
@@ -9,11 +10,11 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-pub(crate) const PUBLIC: u32 = 0o666;
-pub(crate) const PRIVATE: u32 = 0o600;
+pub(crate) const PUBLIC_MODE: u32 = 0o666;
+pub(crate) const PRIVATE_MODE: u32 = 0o600;
 
-/// A default name that differs from those of earlier runs.
-pub(crate) fn dated(stem: &str, extension: &str) -> PathBuf {
+/// Returns the file name `STEM-DATE-TIME.EXTENSION`, so that a run does not overwrite the output of an earlier one.
+pub(crate) fn timestamped_name(stem: &str, extension: &str) -> PathBuf {
     format!("{stem}-{}.{extension}", chrono::Utc::now().format("%Y%m%d-%H%M%S")).into()
 }
 
@@ -25,7 +26,7 @@ pub(crate) struct OutputFile {
 impl OutputFile {
     pub(crate) fn new(path: PathBuf, mode: u32) -> Result<OutputFile, String> {
         let file = OutputFile { path, mode };
-        file.draft().map_err(|error| file.explain(&error))?;
+        file.create_draft().map_err(|error| file.explain(&error))?;
         Ok(file)
     }
 
@@ -34,7 +35,7 @@ impl OutputFile {
     }
 
     pub(crate) fn write(&self, mut content: impl Read) -> Result<(), String> {
-        let written = self.draft().and_then(|draft| match draft {
+        let written = self.create_draft().and_then(|draft| match draft {
             Some(mut draft) => {
                 io::copy(&mut content, &mut draft)?;
                 draft.persist(&self.path).map(drop).map_err(io::Error::from)
@@ -44,8 +45,9 @@ impl OutputFile {
         written.map_err(|error| self.explain(&error))
     }
 
-    /// `None`: the path is a link, a pipe or a device, such as `/dev/stdout`, which a rename would destroy.
-    fn draft(&self) -> io::Result<Option<NamedTempFile>> {
+    /// Creates the temporary file that is later renamed to the output path. Returns `None` if that path is a link, a
+    /// pipe or a device, such as `/dev/stdout`, which a rename would destroy.
+    fn create_draft(&self) -> io::Result<Option<NamedTempFile>> {
         if self.path.is_dir() || self.name().ends_with('/') {
             return Err(ErrorKind::IsADirectory.into());
         }
@@ -56,7 +58,7 @@ impl OutputFile {
         tempfile::Builder::new().permissions(Permissions::from_mode(self.mode)).tempfile_in(folder).map(Some)
     }
 
-    /// The error's own text would name the draft.
+    /// Words an error for the user. The error's own text is not used, because it names the temporary file.
     fn explain(&self, error: &io::Error) -> String {
         match error.kind() {
             ErrorKind::NotFound => format!("cannot write {}: its folder does not exist", self.name()),

@@ -3,16 +3,17 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub(crate) const SERVER: &str = "chronik-server";
-/// A shard's number follows. The threads of its blocking pool have the same name.
-pub(crate) const SHARD_THREAD: &str = "shard-";
-/// A kernel worker of io_uring. The id of the thread that it works for follows.
-pub(crate) const WORKER_THREAD: &str = "iou-wrk-";
+pub(crate) const SERVER_PROGRAM: &str = "chronik-server";
+/// The name of a shard's thread is this prefix and the shard's number. The threads of the shard's blocking pool have
+/// the same name.
+pub(crate) const SHARD_THREAD_PREFIX: &str = "shard-";
+/// The name of an io_uring worker in the kernel is this prefix and the id of the thread that it works for.
+pub(crate) const WORKER_THREAD_PREFIX: &str = "iou-wrk-";
 
-/// The server beside this program, or else the one in PATH.
+/// The path of `chronik-server`: the one in this program's directory, or else the one in PATH.
 pub(crate) fn installed_server() -> PathBuf {
-    let beside = std::env::current_exe().map(|path| path.with_file_name(SERVER));
-    beside.ok().filter(|path| path.exists()).unwrap_or(SERVER.into())
+    let beside = std::env::current_exe().map(|path| path.with_file_name(SERVER_PROGRAM));
+    beside.ok().filter(|path| path.exists()).unwrap_or(SERVER_PROGRAM.into())
 }
 
 #[derive(Clone, Copy)]
@@ -22,42 +23,42 @@ pub(crate) struct BrokerProcess {
 
 impl BrokerProcess {
     pub(crate) fn all() -> Vec<BrokerProcess> {
-        let servers = tasks(Path::new("/proc")).into_iter().filter(|(_, name)| name == SERVER);
+        let servers = tasks(Path::new("/proc")).into_iter().filter(|(_, name)| name == SERVER_PROGRAM);
         servers.map(|(pid, _)| BrokerProcess { pid }).filter(|process| process.shards() > 0).collect()
     }
 
-    /// Parses the value of `--pid`. The program may have any name.
+    /// Parses the value of `--pid`. Any process with shard threads counts as a broker, whatever its program is called.
     pub(crate) fn parse(text: &str) -> Result<BrokerProcess, String> {
         let process = text.trim().parse().ok().map(|pid| BrokerProcess { pid });
         let broker = process.filter(|process| process.shards() > 0);
-        broker.ok_or_else(|| format!("no running broker has this process id; `pgrep -a {SERVER}` lists them"))
+        broker.ok_or_else(|| format!("no running broker has this process id; `pgrep -a {SERVER_PROGRAM}` lists them"))
     }
 
-    /// A file of the process in `/proc`.
+    /// The path of the file `name` in the process's directory in `/proc`.
     pub(crate) fn file(self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.pid).into()
     }
 
-    /// An ended process keeps its entry until its parent has waited for it.
+    /// Whether the process still runs. A zombie keeps its directory in `/proc`, but its command line is empty.
     pub(crate) fn is_running(self) -> bool {
         fs::read(self.file("cmdline")).is_ok_and(|line| !line.is_empty())
     }
 
     pub(crate) fn shards(self) -> u32 {
         let threads = tasks(&self.file("task"));
-        let numbers = threads.iter().filter_map(|(_, name)| number_after(SHARD_THREAD, name));
+        let numbers = threads.iter().filter_map(|(_, name)| number_after(SHARD_THREAD_PREFIX, name));
         numbers.max().map_or(0, |last| last + 1)
     }
 
-    /// The ids of a shard's executor, its blocking pool, and its workers in the kernel.
+    /// Returns the thread ids of a shard's executor, its blocking pool, and its io_uring workers in the kernel.
     pub(crate) fn threads_of(self, shard: u32) -> Vec<u32> {
         let threads = tasks(&self.file("task"));
         let named = |prefix: &str, numbers: &[u32]| -> Vec<u32> {
             let is_wanted = |name| number_after(prefix, name).is_some_and(|number| numbers.contains(&number));
             threads.iter().filter(|(_, name)| is_wanted(name)).map(|(id, _)| *id).collect()
         };
-        let own = named(SHARD_THREAD, &[shard]);
-        [named(WORKER_THREAD, &own), own].concat()
+        let own = named(SHARD_THREAD_PREFIX, &[shard]);
+        [named(WORKER_THREAD_PREFIX, &own), own].concat()
     }
 }
 

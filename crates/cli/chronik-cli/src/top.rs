@@ -1,7 +1,7 @@
 //! `chronik top`: the busiest clients, topics and shards of a cluster.
 //!
-//! *Invariants*: a broker without figures is named with the reason, and never looks idle.
-//! *Not here*: computing rates. Each broker keeps those of its last seconds, so the first screen needs no wait.
+//! *Invariants*: a broker that reports no load is listed with the reason, so it is never mistaken for an idle one.
+//! *Not here*: computing rates. Each broker keeps the rates of its last seconds, so the first screen appears at once.
 
 mod gather;
 mod text;
@@ -15,10 +15,10 @@ use operator::{Common, Outcome, Verdict};
 use serde_json::json;
 
 use crate::terminal;
-use gather::{Brokers, Load};
+use gather::{BrokerConnections, ClusterLoad};
 
-/// Brokers have new figures this often.
-const PAUSE: Duration = Duration::from_secs(2);
+/// The time between two screens. Brokers compute new rates at the same interval.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -57,22 +57,22 @@ pub(crate) fn run(args: &Args) -> Outcome {
         Sort::Throttled => Order::Throttled,
     };
     let selection = Selection { order, rows: args.rows.into() };
-    let mut brokers = Brokers::find(&args.common, args.broker)?;
-    let load = brokers.ask(selection)?;
+    let mut brokers = BrokerConnections::find(&args.common, args.broker)?;
+    let load = brokers.read_load(selection)?;
     if args.once || args.common.json || !io::stdout().is_terminal() {
-        terminal::show(&args.common, json_of(&load), text::all(&load))?;
+        terminal::show(&args.common, json_of(&load), text::unabridged(&load))?;
         return Ok(Verdict::fine_if(load.missing.is_empty()));
     }
     let mut latest = Ok(load);
     while terminal::is_written(draw(latest, order))? {
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(REFRESH_INTERVAL);
         brokers.refresh();
-        latest = brokers.ask(selection);
+        latest = brokers.read_load(selection);
     }
     Ok(Verdict::Fine)
 }
 
-fn json_of(load: &Load) -> serde_json::Value {
+fn json_of(load: &ClusterLoad) -> serde_json::Value {
     let mut json = json!(load);
     for (index, client) in load.busiest.clients.iter().enumerate() {
         json["clients"][index]["batch_bytes"] = json!(client.usage.batch_bytes());
@@ -81,12 +81,14 @@ fn json_of(load: &Load) -> serde_json::Value {
     json
 }
 
-/// Overwrites the screen. It changes no mode of the terminal, so a signal may end the process at any time.
-fn draw(load: crate::Result<Load>, order: Order) -> io::Result<()> {
+/// Overwrites the screen with the tables, or with the failure. The terminal's modes are not changed, so nothing needs
+/// restoring when a signal ends the process.
+fn draw(load: crate::Result<ClusterLoad>, order: Order) -> io::Result<()> {
     let size = rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
     let width = size.map_or(80, |size| size.ws_col.into());
     let height = size.map_or(24, |size| size.ws_row.into());
-    let text = load.map_or_else(|failure| failure.to_string(), |load| text::fitted(load, order, width, height));
+    let text =
+        load.map_or_else(|failure| failure.to_string(), |load| text::fitted_to_screen(load, order, width, height));
     let lines = String::from_iter(text.lines().map(|line| printable(line) + "\x1b[K\n"));
     let mut output = io::stdout();
     output.write_all(format!("\x1b[H{lines}\x1b[J").as_bytes())?;

@@ -1,5 +1,5 @@
-//! `chronik flamegraph` with a script in place of perf, which not every user may run. A thread with the name of a shard
-//! makes this process pass for a broker.
+//! Tests `chronik flamegraph` with a script in place of perf, because not every user may run perf. The test process has
+//! a thread with the name of a shard, so the command takes it for a broker.
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
@@ -10,23 +10,26 @@ use std::{fs, thread};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-const EARLIER: &str = "an earlier picture";
-/// Says that it records, and does so until its input is closed.
-const RECORDS: &str = r#"echo "$@" > arguments; echo; read line; true"#;
+const EARLIER_PICTURE: &str = "an earlier picture";
+/// A stand-in for `perf record`. It saves its arguments, signals that it is recording, and waits until its input is
+/// closed.
+const RECORD_SCRIPT: &str = r#"echo "$@" > arguments; echo; read line; true"#;
 
-struct Machine(TempDir);
+/// A temporary folder that is both the command's working directory and its PATH.
+struct FakeMachine(TempDir);
 
-impl Machine {
-    fn without_perf() -> Machine {
+impl FakeMachine {
+    fn without_perf() -> FakeMachine {
         start_thread("shard-0");
         let folder = tempfile::tempdir().expect("a folder");
-        fs::write(folder.path().join("out.svg"), EARLIER).expect("ours");
-        Machine(folder)
+        fs::write(folder.path().join("out.svg"), EARLIER_PICTURE).expect("ours");
+        FakeMachine(folder)
     }
 
-    /// `perf record` becomes `sh record`.
-    fn with_perf(record: &str, samples: usize, outermost: &str) -> Machine {
-        let machine = Machine::without_perf();
+    /// Installs `perf` as a link to `sh`, so that `perf record` and `perf script` run the shell scripts with those
+    /// names.
+    fn with_perf(record: &str, samples: usize, outermost: &str) -> FakeMachine {
+        let machine = FakeMachine::without_perf();
         let folder = machine.0.path();
         let sample = format!("shard-0 9 1.5: cpu-clock: \n\t 1 storage::append (/b)\n\t 2 {outermost} (/b)\n\n");
         symlink("/bin/sh", folder.join("perf")).expect("ours");
@@ -35,7 +38,7 @@ impl Machine {
         machine
     }
 
-    /// Presses Ctrl-C once the command records. Returns its exit code and its messages.
+    /// Runs `chronik flamegraph`, and sends it SIGINT once it records. Returns its exit code and its messages.
     fn draw(&self, flags: &str) -> (i32, String) {
         let line = format!("flamegraph --duration 10min --pid {} {flags}", std::process::id());
         let mut command = Command::new(env!("CARGO_BIN_EXE_chronik"));
@@ -56,7 +59,7 @@ impl Machine {
     }
 }
 
-/// Returns its id. The thread stays until the tests end.
+/// Starts an idle thread that stays until the tests end, and returns its thread id.
 fn start_thread(name: &str) -> i32 {
     let (sender, id) = mpsc::channel();
     let idle = move || {
@@ -74,7 +77,7 @@ fn ctrl_c_draws_what_was_recorded_of_a_shard_and_its_workers() {
     let shard = start_thread("shard-1");
     let worker = start_thread(&format!("iou-wrk-{shard}"));
     start_thread("shard-10");
-    let machine = Machine::with_perf(RECORDS, 50, "Thread::new::thread_start");
+    let machine = FakeMachine::with_perf(RECORD_SCRIPT, 50, "Thread::new::thread_start");
     let (code, said) = machine.draw("-o out.svg --shard 1");
     assert_eq!(code, 0, "{said}");
     assert!(machine.read("arguments").contains(&format!("--tid {worker},{shard} ")));
@@ -83,24 +86,24 @@ fn ctrl_c_draws_what_was_recorded_of_a_shard_and_its_workers() {
 
 #[test]
 fn a_build_without_frame_pointers_is_named() {
-    let (code, said) = Machine::with_perf(RECORDS, 50, "[unknown]").draw("-o out.svg");
+    let (code, said) = FakeMachine::with_perf(RECORD_SCRIPT, 50, "[unknown]").draw("-o out.svg");
     assert!(code == 3 && said.contains("--call-graph dwarf"), "{said}");
 }
 
 #[test]
 fn a_failure_says_what_to_do_and_keeps_the_earlier_picture() {
-    let failing = |why| Machine::with_perf(&format!("echo {why} >&2; exit 255"), 0, "");
+    let failing = |why| FakeMachine::with_perf(&format!("echo {why} >&2; exit 255"), 0, "");
     for (machine, flags, remedy) in [
-        (Machine::without_perf(), "-o out.svg", "install the package"),
-        (Machine::without_perf(), "-o out.svg --shard 99", "no such shard"),
-        (Machine::without_perf(), "-o none/out.svg", "its folder does not exist"),
+        (FakeMachine::without_perf(), "-o out.svg", "install the package"),
+        (FakeMachine::without_perf(), "-o out.svg --shard 99", "no such shard"),
+        (FakeMachine::without_perf(), "-o none/out.svg", "its folder does not exist"),
         (failing("perf_event_paranoid setting is 3"), "-o out.svg", "with sudo"),
         (failing("No space left on device"), "-o out.svg", "TMPDIR"),
         (failing("Something new"), "-o out.svg", "Something new"),
-        (Machine::with_perf(RECORDS, 0, ""), "-o out.svg", "give the broker load"),
+        (FakeMachine::with_perf(RECORD_SCRIPT, 0, ""), "-o out.svg", "give the broker load"),
     ] {
         let (code, said) = machine.draw(flags);
         assert!(code == 1 && said.contains(remedy), "{said}");
-        assert_eq!(machine.read("out.svg"), EARLIER);
+        assert_eq!(machine.read("out.svg"), EARLIER_PICTURE);
     }
 }

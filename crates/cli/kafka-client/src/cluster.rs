@@ -37,7 +37,7 @@ pub type Topics = BTreeMap<String, MetadataResponseTopic>;
 /// What one leader says about its partitions.
 pub type Answers<T> = Result<Each<Result<T>>>;
 
-/// What a coordinator is for.
+/// The kind of coordinator to find: that of a group, or that of a transactional id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Of {
     Group,

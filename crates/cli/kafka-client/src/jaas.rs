@@ -22,7 +22,8 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
     if rest.is_empty() { Ok(options) } else { Err("text follows the semicolon; a client has one login module") }
 }
 
-/// The same text, in which `change` has replaced the paths of Kerberos. `None`: it has replaced none.
+/// Returns the JAAS entry `text` with its `keyTab` and `ticketCache` paths replaced by `change`. Returns `None` if no
+/// path has changed, or if `text` is not valid.
 pub(crate) fn with_paths(text: &str, change: impl Fn(&str) -> Option<PathBuf>) -> Option<String> {
     let given = options(text).ok()?;
     let mut changed = given.clone();

@@ -91,7 +91,7 @@ pub struct Conversation<'a> {
 }
 
 impl<'a> Conversation<'a> {
-    /// Returns the first message too. `host` is the broker's.
+    /// Begins a login to the broker on `host`. Returns the conversation, and the client's first message.
     pub fn start(credentials: &'a Credentials, host: &str) -> Result<(Conversation<'a>, Vec<u8>), Error> {
         let mut random = [0; 24];
         SystemRandom::new().fill(&mut random).map_err(|_| std::io::Error::other("the system gives no random bytes"))?;

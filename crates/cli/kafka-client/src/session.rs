@@ -15,7 +15,7 @@ use crate::{Conversation, Credentials, Error, Stream, requests, wire};
 const VERSION: i16 = 1;
 /// Java's client reserves the highest ids for SASL too.
 const CORRELATION_ID: i32 = i32::MAX;
-/// GSSAPI takes the most.
+/// The most SASL messages that the client sends in one login. GSSAPI needs this many, and other mechanisms fewer.
 const MESSAGES_MAX: usize = 3;
 /// The share of a session's lifetime after which it is renewed.
 const RENEW_AFTER: f64 = 0.8;
@@ -32,12 +32,13 @@ pub(crate) struct Session {
     granted: Instant,
 }
 
-/// A login whose first message is ready. It is made before the client connects, because a slow KDC can take longer than
-/// a broker waits for a login.
+/// A SASL login whose first message is ready. The client prepares the message before it connects, because a slow
+/// Kerberos KDC can take longer than a broker waits for a login.
 pub(crate) struct PreparedLogin<'a> {
     credentials: &'a Credentials,
     host: &'a str,
-    /// An error waits until the client knows whether the listener has this mechanism at all.
+    /// The conversation and its first message. An error is reported only after the handshake has shown that the
+    /// listener offers the mechanism.
     begun: Result<(Conversation<'a>, Vec<u8>), Error>,
 }
 

@@ -173,10 +173,11 @@ impl<'a> Given<'a> {
     fn credentials(&self) -> Result<Credentials, String> {
         let options = self.text(&["sasl.jaas.config"]).map(jaas::options).transpose();
         let options = options.map_err(|why| format!("sasl.jaas.config: {why}"))?.unwrap_or_default();
-        // GSSAPI is the default of both clients, but a file with a password or a token has only forgotten its mechanism.
-        let is_for_another = |name: &String| name == "sasl.password" || name.starts_with("sasl.oauthbearer.");
-        let has_forgotten = options.contains_key("password") || self.values.keys().any(is_for_another);
-        let default = if has_forgotten { "" } else { Mechanism::Gssapi.name() };
+        // GSSAPI is the default mechanism of Java's client and of librdkafka. A file with a password or a token cannot
+        // mean GSSAPI, so it gets no default and must name its mechanism.
+        let is_for_other_mechanism = |name: &String| name == "sasl.password" || name.starts_with("sasl.oauthbearer.");
+        let has_other_credentials = options.contains_key("password") || self.values.keys().any(is_for_other_mechanism);
+        let default = if has_other_credentials { "" } else { Mechanism::Gssapi.name() };
         let name = self.text(&["sasl.mechanism", "sasl.mechanisms"]).unwrap_or(default).to_ascii_uppercase();
         let mechanism = Mechanism::named(&name);
         let mechanism = mechanism.ok_or(format!("sasl.mechanism must be one of {}", Mechanism::NAMES.join(", ")))?;
@@ -202,7 +203,8 @@ impl<'a> Given<'a> {
         if uses_keytab && keytab.is_none() {
             return Err("sasl.jaas.config has useKeyTab=true: name the file as keyTab=\"PATH\"".to_owned());
         }
-        // Without a keytab, librdkafka takes the cache's tickets, whichever principal its file names.
+        // `sasl.kerberos.principal` counts only with a keytab. Without one, librdkafka also ignores that setting and
+        // uses the tickets in the cache.
         let principal = option("principal").or(keytab.and(self.text(&["sasl.kerberos.principal"])));
         let keytab = keytab.map(|path| self.path(path.trim_start_matches("FILE:").trim_start_matches("file:")));
         keytab.as_deref().map(kerberos::check_readable).transpose()?;

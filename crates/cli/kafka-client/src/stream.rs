@@ -29,7 +29,7 @@ pub struct Stream {
     unheard: Option<SocketAddr>,
 }
 
-/// The host of `host:port`.
+/// Returns the host of an address `host:port`, without the brackets of an IPv6 address.
 pub(crate) fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }

@@ -183,7 +183,8 @@ pub fn secure(address: &str, limit: Duration, client_id: &'static str, settings:
     open(address, limit, TIMEOUT, client_id, settings)
 }
 
-/// As [`secure`], with a limit for each answer.
+/// Connects within `connect_limit`, then does the TLS handshake and logs in if `settings` ask for that. Each read and
+/// write on the connection may wait for `answer_limit`.
 pub fn open(
     address: &str,
     connect_limit: Duration,

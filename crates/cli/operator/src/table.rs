@@ -24,14 +24,15 @@ pub fn table<const N: usize>(
 
 /// Escapes control characters.
 pub fn printable(text: &str) -> String {
-    text.chars().map(|it| if steers(it) { it.escape_default().to_string() } else { it.to_string() }).collect()
+    text.chars().map(|it| if affects_terminal(it) { it.escape_default().to_string() } else { it.to_string() }).collect()
 }
 
-/// Indented JSON. It also escapes the control characters that JSON allows in a string.
+/// Formats `value` as indented JSON. Control characters that JSON allows in a string are escaped too, so that they
+/// cannot affect the terminal.
 pub fn printable_json(value: &impl serde::Serialize) -> String {
     let mut text = String::new();
     for character in serde_json::to_string_pretty(value).expect("plain data can be written").chars() {
-        if character != '\n' && steers(character) {
+        if character != '\n' && affects_terminal(character) {
             text += &format!("\\u{:04x}", u32::from(character));
         } else {
             text.push(character);
@@ -40,8 +41,9 @@ pub fn printable_json(value: &impl serde::Serialize) -> String {
     text
 }
 
-/// Unicode's line separators count too, and so do its controls of direction, which can reverse the figures after a name.
-fn steers(character: char) -> bool {
+/// Whether a terminal may act on the character instead of showing it. Besides control characters, these are Unicode's
+/// line separators and its controls of direction, which can reverse the digits after a name.
+fn affects_terminal(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 

@@ -10,69 +10,74 @@ use std::time::{Duration, Instant};
 use operator::TROUBLE_EXIT_CODE;
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use super::Content;
+use super::SectionText;
 use crate::profile::at;
 
-pub(super) const PART_BYTES_MAX: u64 = 8 << 20;
-/// For a program that examines this machine. A failing disk can block it for good.
-pub(super) const LOCAL_TIME_MAX: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(10);
+pub(super) const SECTION_BYTES_MAX: u64 = 8 << 20;
+/// How long a program that examines this machine may run. Without a limit, a failing disk could block the program for
+/// good.
+pub(super) const LOCAL_PROGRAM_TIME_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Needs no disk, which may be full.
+/// Creates a file that exists only in memory, because the disk may be full.
 pub(super) fn memory_file() -> io::Result<File> {
     Ok(memfd_create("bug-report", MemfdFlags::CLOEXEC)?.into())
 }
 
-/// Both outputs of a program. One that has found trouble has worked.
-pub(super) fn output(command: &mut Command, limit: Duration) -> Content {
+/// Runs a program for at most `limit`, and returns its standard output and standard error as one text. The exit code
+/// that reports trouble counts as success, because the program's findings belong in the report.
+pub(super) fn program_output(command: &mut Command, limit: Duration) -> SectionText {
     run(command, limit).map_err(|error| format!("cannot run {}: {error}", command.get_program().display()))?
 }
 
-fn run(command: &mut Command, limit: Duration) -> io::Result<Content> {
+fn run(command: &mut Command, limit: Duration) -> io::Result<SectionText> {
     let output = memory_file()?;
     let mut child = command.stdout(output.try_clone()?).stderr(output.try_clone()?).spawn()?;
     let began = Instant::now();
     while began.elapsed() < limit {
         if let Some(status) = child.try_wait()? {
-            let text = end_of(output)?;
+            let text = read_last_lines(output)?;
             let has_worked = status.success() || status.code() == Some(TROUBLE_EXIT_CODE.into());
             return Ok(if has_worked { Ok(text) } else { Err(format!("{} ({status})", text.trim())) });
         }
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
-    // A process that waits for a disk ends only later, so nothing waits for it.
+    // A process that is blocked on a disk outlives the kill, so this function does not wait for the process to end.
     child.kill()?;
     Ok(Err(format!("it has not ended within {} s", limit.as_secs())))
 }
 
-/// A small file of the kernel.
-pub(super) fn file(path: &Path) -> Content {
+/// Reads a small system file, such as one in `/proc`, and replaces its tabs with spaces.
+pub(super) fn kernel_file(path: &Path) -> SectionText {
     Ok(fs::read_to_string(path).map_err(at(path))?.replace('\t', " "))
 }
 
-pub(super) fn log(path: &Path) -> Content {
+/// Reads the end of the file to which a broker has written its log messages. Any other file is refused.
+pub(super) fn broker_log(path: &Path) -> SectionText {
     if !fs::metadata(path).map_err(at(path))?.is_file() {
         return Err("it is not a file: save the log in one, and name that with --log".to_owned());
     }
-    let text = File::open(path).and_then(end_of).map_err(at(path))?;
-    // A partition's files are called logs too, and hold records. A crash can leave zeros in a text, but not the byte 2,
-    // which is in the header of every record batch.
+    let text = File::open(path).and_then(read_last_lines).map_err(at(path))?;
+    // A user may name a partition's segment by mistake, and its records must stay out of the report. Every record batch
+    // has the byte 2 in its header. A text log never has that byte, although a crash can leave zeros in it.
     if text.contains('\u{2}') || !text.contains(" chronik") && !text.contains("chronik-server") {
         return Err("it is not the text that a broker writes to standard error".to_owned());
     }
     Ok(text)
 }
 
-fn end_of(mut file: File) -> io::Result<String> {
-    let skipped = file.metadata()?.len().saturating_sub(PART_BYTES_MAX);
+/// Reads the whole lines within the last [`SECTION_BYTES_MAX`] of a file.
+fn read_last_lines(mut file: File) -> io::Result<String> {
+    let skipped = file.metadata()?.len().saturating_sub(SECTION_BYTES_MAX);
     file.seek(SeekFrom::Start(skipped))?;
     let mut bytes = Vec::new();
-    file.take(PART_BYTES_MAX).read_to_end(&mut bytes)?;
+    file.take(SECTION_BYTES_MAX).read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);
     if skipped == 0 {
         return Ok(text.into());
     }
-    // Half a line may have a secret without the word that marks it.
+    // The first line is dropped, because it may be cut: it could have a secret without the keyword by which redaction
+    // finds the secret.
     let whole_lines = text.split_once('\n').map_or("", |(_, rest)| rest);
     Ok(format!("(the first {} are left out)\n{whole_lines}", units::size(skipped)))
 }
@@ -85,13 +90,16 @@ mod tests {
 
     #[test]
     fn a_program_that_hangs_is_given_up() {
-        assert!(output(Command::new("sleep").arg("600"), PAUSE).is_err_and(|why| why.contains("has not ended")));
+        assert!(
+            program_output(Command::new("sleep").arg("600"), POLL_INTERVAL)
+                .is_err_and(|why| why.contains("has not ended"))
+        );
     }
 
     #[test]
     fn a_long_text_keeps_its_last_whole_lines() {
         let file = memory_file().unwrap();
-        file.write_all_at(b"half\nlast\n", PART_BYTES_MAX).unwrap();
-        assert_eq!(end_of(file).unwrap(), "(the first 10 B are left out)\nlast\n");
+        file.write_all_at(b"half\nlast\n", SECTION_BYTES_MAX).unwrap();
+        assert_eq!(read_last_lines(file).unwrap(), "(the first 10 B are left out)\nlast\n");
     }
 }

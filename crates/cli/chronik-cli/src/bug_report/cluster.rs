@@ -1,6 +1,7 @@
-//! The parts of a bug report that the cluster answers: the output of this program's other commands.
+//! The sections of a bug report that describe the cluster. Each is the output of another subcommand of `chronik`.
 //!
-//! *Why child processes*: each has a time limit, and all wait for a silent broker at the same time.
+//! *Why child processes*: each subcommand then has a time limit, and all of them wait for an unresponsive broker at the
+//! same time.
 
 use std::io::{self, Write};
 use std::process::Command;
@@ -8,7 +9,7 @@ use std::thread;
 
 use operator::Common;
 
-use super::{Content, Part, capture};
+use super::{Section, SectionText, capture};
 
 const COMMANDS: [&str; 11] = [
     "health --json",
@@ -23,31 +24,34 @@ const COMMANDS: [&str; 11] = [
     "transaction list",
     "quota list",
 ];
-/// A command makes several requests, and each may use up the timeout.
+/// A subcommand may run for this many times `--timeout`, because it makes several requests and each may use up the
+/// timeout.
 const TIMEOUTS_PER_COMMAND: u32 = 4;
 
-pub(super) fn parts(common: &Common) -> Vec<Part> {
+pub(super) fn sections(common: &Common) -> Vec<Section> {
     let cluster = match common.cluster() {
         Ok(cluster) => cluster,
-        Err(failure) => return vec![Part::new("the cluster's health and state", Err(failure.to_string()))],
+        Err(failure) => return vec![Section::new("the cluster's health and state", Err(failure.to_string()))],
     };
     let settings = cluster.broker_ids().into_iter().map(|id| format!("config list --broker {id}"));
     let lines = COMMANDS.map(str::to_owned).into_iter().chain(settings);
     thread::scope(|scope| {
-        let start = |line: String| scope.spawn(move || Part::new(format!("chronik {line}"), ask(&line, common)));
+        let start =
+            |line: String| scope.spawn(move || Section::new(format!("chronik {line}"), run_subcommand(&line, common)));
         let running = Vec::from_iter(lines.map(start));
         running.into_iter().map(|thread| thread.join().expect("it does not panic")).collect()
     })
 }
 
-fn ask(line: &str, common: &Common) -> Content {
-    let mut command = with_login(line, common).map_err(|error| error.to_string())?;
+fn run_subcommand(line: &str, common: &Common) -> SectionText {
+    let mut command = subcommand_with_login(line, common).map_err(|error| error.to_string())?;
     command.arg(format!("--timeout={}", common.timeout.as_secs()));
-    capture::output(&mut command, capture::LOCAL_TIME_MAX.max(common.timeout * TIMEOUTS_PER_COMMAND))
+    capture::program_output(&mut command, capture::LOCAL_PROGRAM_TIME_MAX.max(common.timeout * TIMEOUTS_PER_COMMAND))
 }
 
-/// The login reaches the command neither through its arguments nor through a disk.
-fn with_login(line: &str, common: &Common) -> io::Result<Command> {
+/// Prepares the subcommand `line` as a child process. The child reads the credentials from its standard input, so that
+/// they show neither in its arguments nor on a disk.
+fn subcommand_with_login(line: &str, common: &Common) -> io::Result<Command> {
     let mut properties = capture::memory_file()?;
     properties.write_all(common.settings().to_properties(&common.addresses(), None).expose().as_bytes())?;
     let mut command = Command::new(std::env::current_exe()?);

@@ -1,31 +1,33 @@
-//! The parts of a bug report that describe this machine, and the brokers' log in its journal.
+//! The sections of a bug report that describe this machine, including the brokers' log in systemd's journal.
 
 use std::path::Path;
 use std::process::Command;
 
-use super::capture::{self, LOCAL_TIME_MAX};
-use super::{Content, Part};
+use super::capture::{self, LOCAL_PROGRAM_TIME_MAX};
+use super::{Section, SectionText};
 
-const FILES: [&str; 5] = ["/etc/os-release", "/proc/version", "/proc/loadavg", "/proc/meminfo", "/proc/diskstats"];
-/// What brokers have written under any unit, and what systemd says about their starts and ends.
-const BROKERS: &str = "--lines=20000 SYSLOG_IDENTIFIER=chronik-server + UNIT=chronik.service";
-/// Errors of disks, and kills for lack of memory.
-const KERNEL: &str = "--lines=200 --priority=warning _TRANSPORT=kernel";
+const SYSTEM_FILES: [&str; 5] =
+    ["/etc/os-release", "/proc/version", "/proc/loadavg", "/proc/meminfo", "/proc/diskstats"];
+/// The arguments of `journalctl` that select the brokers' log under any unit, and systemd's messages about the starts
+/// and stops of `chronik.service`.
+const BROKER_JOURNAL_FILTER: &str = "--lines=20000 SYSLOG_IDENTIFIER=chronik-server + UNIT=chronik.service";
+/// The arguments of `journalctl` that select the kernel's warnings, such as disk errors and kills for lack of memory.
+const KERNEL_JOURNAL_FILTER: &str = "--lines=200 --priority=warning _TRANSPORT=kernel";
 
 pub(super) fn name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into()
 }
 
-pub(super) fn parts() -> Vec<Part> {
-    let mut parts = Vec::from(FILES.map(|path| Part::new(path, capture::file(Path::new(path)))));
-    parts.push(Part::new("the kernel's warnings", journal(KERNEL)));
-    parts.push(Part::new("the brokers' log in the journal", journal(BROKERS)));
-    parts
+pub(super) fn sections() -> Vec<Section> {
+    let mut sections = Vec::from(SYSTEM_FILES.map(|path| Section::new(path, capture::kernel_file(Path::new(path)))));
+    sections.push(Section::new("the kernel's warnings", journal(KERNEL_JOURNAL_FILTER)));
+    sections.push(Section::new("the brokers' log in the journal", journal(BROKER_JOURNAL_FILTER)));
+    sections
 }
 
-fn journal(selection: &str) -> Content {
+fn journal(selection: &str) -> SectionText {
     let mut command = Command::new("journalctl");
     command.args(["--quiet", "--no-pager", "--utc", "--output=short-iso"]).args(selection.split(' '));
-    let entries = capture::output(&mut command, LOCAL_TIME_MAX)?;
+    let entries = capture::program_output(&mut command, LOCAL_PROGRAM_TIME_MAX)?;
     if entries.is_empty() { Err("the journal shows this user no such entries".to_owned()) } else { Ok(entries) }
 }

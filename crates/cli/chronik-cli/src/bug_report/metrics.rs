@@ -1,7 +1,7 @@
 //! Fetches `/metrics` from the admin listener of a broker on this machine.
 //!
 //! *Invariants*: the password is sent only over TLS, to a listener whose certificate the command's settings trust. The
-//! process may belong to another cluster than the login does.
+//! reason is that the local broker may belong to another cluster than the one that the password is for.
 
 use std::error::Error;
 use std::io::{ErrorKind, Read, Write};
@@ -13,20 +13,21 @@ use base64::prelude::BASE64_STANDARD;
 use kafka_client::{Credentials, Settings, Stream};
 use operator::Common;
 
-use super::Content;
-use super::capture::PART_BYTES_MAX;
+use super::SectionText;
+use super::capture::SECTION_BYTES_MAX;
 
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// `printed` is the output of `--print-config`.
-pub(super) fn fetch(printed: &str, common: &Common) -> Content {
-    let address = admin_address(printed).ok_or("the settings name no fixed admin port: save /metrics yourself")?;
-    let mut outcome = get(address, "", &Settings::default());
+/// Returns a broker's metrics. `printed_config` is its output of `--print-config`, which names its admin port.
+pub(super) fn fetch(printed_config: &str, common: &Common) -> SectionText {
+    let address =
+        admin_address(printed_config).ok_or("the settings name no fixed admin port: save /metrics yourself")?;
+    let mut outcome = get_metrics(address, "", &Settings::default());
     if outcome.as_ref().is_err_and(|why| why.to_string().contains("https://")) {
-        // The certificate is for one of the names that clients use.
-        let advertised = value(printed, "advertised-addr").map(|host| format!("{host}:0"));
+        // The listener needs TLS. Its certificate is for one of the host names that clients use, so each is tried.
+        let advertised = setting(printed_config, "advertised-addr").map(|host| format!("{host}:0"));
         for name in advertised.into_iter().chain(common.addresses()).chain(["localhost:0".to_owned()]) {
-            outcome = get(address, &name, &common.settings());
+            outcome = get_metrics(address, &name, &common.settings());
             if !outcome.as_ref().is_err_and(|why| why.is::<kafka_client::Error>()) {
                 break;
             }
@@ -35,24 +36,25 @@ pub(super) fn fetch(printed: &str, common: &Common) -> Content {
     outcome.map_err(|why| format!("{address}: {why}"))
 }
 
-/// Linux takes a connection to the address of all interfaces as one to loopback.
-fn admin_address(printed: &str) -> Option<SocketAddr> {
-    let host: IpAddr = value(printed, "admin-bind-addr")?.parse().ok()?;
-    let port = value(printed, "admin-port")?.parse().ok().filter(|port| *port != 0)?;
+/// The address that the admin listener binds. It may be `0.0.0.0`, because Linux connects that address to loopback.
+fn admin_address(printed_config: &str) -> Option<SocketAddr> {
+    let host: IpAddr = setting(printed_config, "admin-bind-addr")?.parse().ok()?;
+    let port = setting(printed_config, "admin-port")?.parse().ok().filter(|port| *port != 0)?;
     Some(SocketAddr::new(host, port))
 }
 
-/// A default is printed as a comment.
-fn value<'a>(printed: &'a str, name: &str) -> Option<&'a str> {
-    let rest =
-        printed.lines().find_map(|line| line.trim_start_matches("# ").strip_prefix(name)?.strip_prefix(" = "))?;
+/// Returns a setting's value from the output of `--print-config`, in which a default value is commented out.
+fn setting<'a>(printed_config: &'a str, name: &str) -> Option<&'a str> {
+    let rest = printed_config
+        .lines()
+        .find_map(|line| line.trim_start_matches("# ").strip_prefix(name)?.strip_prefix(" = "))?;
     Some(rest.split(' ').next()?.trim_matches('"'))
 }
 
-fn get(address: SocketAddr, certified: &str, settings: &Settings) -> Result<String, Box<dyn Error>> {
-    let socket = TcpStream::connect_timeout(&address, SILENCE_MAX)?;
-    kafka_client::wire::set_limits(&socket, SILENCE_MAX)?;
-    let mut stream = Stream::open(socket, certified, settings)?;
+fn get_metrics(address: SocketAddr, certified_address: &str, settings: &Settings) -> Result<String, Box<dyn Error>> {
+    let socket = TcpStream::connect_timeout(&address, SOCKET_TIMEOUT)?;
+    kafka_client::wire::set_limits(&socket, SOCKET_TIMEOUT)?;
+    let mut stream = Stream::open(socket, certified_address, settings)?;
     let login = match settings.credentials().filter(|_| stream.is_encrypted()) {
         Some(Credentials::Plain { user, password } | Credentials::Scram { user, password, .. }) => {
             format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("{user}:{}", password.expose())))
@@ -63,15 +65,15 @@ fn get(address: SocketAddr, certified: &str, settings: &Settings) -> Result<Stri
     stream.write_all(format!("GET /metrics HTTP/1.0\r\n{login}\r\n").as_bytes())?;
     stream.flush()?;
     let mut bytes = Vec::new();
-    let length = stream.take(PART_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| match error.kind() {
-        ErrorKind::WouldBlock => format!("no answer within {} s", SILENCE_MAX.as_secs()),
+    let length = stream.take(SECTION_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => format!("no answer within {} s", SOCKET_TIMEOUT.as_secs()),
         _ => error.to_string(),
     })?;
     let response = String::from_utf8_lossy(&bytes);
     let (head, body) = response.split_once("\r\n\r\n").ok_or("the answer is not HTTP")?;
     let refusal = body.lines().next().unwrap_or_default();
     match head.split(' ').nth(1) {
-        Some("200") if length as u64 == PART_BYTES_MAX => Ok(format!("{body}\n(the rest is left out)")),
+        Some("200") if length as u64 == SECTION_BYTES_MAX => Ok(format!("{body}\n(the rest is left out)")),
         Some("200") => Ok(body.to_owned()),
         Some("400" | "401") => {
             Err(format!("{refusal}; give --command-config, whose login is sent only over HTTPS").into())

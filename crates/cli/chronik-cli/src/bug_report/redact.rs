@@ -5,22 +5,23 @@
 use auth::misplaced::has_secret;
 use operator::table::printable;
 
-const REMOVED: &str = "(a line is left out, because it may hold a secret)";
-/// Beside those that [`has_secret`] knows.
-const SIGNS: [&str; 3] = ["access_key", "authorization: ", "x-amz-signature"];
-/// The lines of a key have at least so many characters of base64, except for the last.
+const REMOVED_LINE_NOTICE: &str = "(a line is left out, because it may hold a secret)";
+/// Words that mark a line as secret, in addition to the patterns that [`has_secret`] finds.
+const SECRET_KEYWORDS: [&str; 3] = ["access_key", "authorization: ", "x-amz-signature"];
+/// Every line of a PEM key but the last has at least this many consecutive characters of base64.
 const KEY_LINE_CHARS_MIN: usize = 60;
 
-pub(super) fn lines(text: &str) -> String {
+pub(super) fn without_secrets(text: &str) -> String {
     let mut is_in_key = false;
     let following = text.lines().skip(1).chain([""]);
     let shown = text.lines().zip(following).map(|(line, next)| {
         let lower = line.to_ascii_lowercase();
-        // A client's id or a refused setting may look like the start of a key, and must not hide all later lines.
+        // A logged client id or setting may look like the header of a PEM key. So that it does not hide the rest of the
+        // log, a line after a header counts as key data only if it has long base64 or precedes an END line.
         let is_of_key = is_in_key && has_long_base64(line) || next.contains("-----END");
-        let is_secret = is_of_key || has_secret(line) || SIGNS.iter().any(|sign| lower.contains(sign));
+        let is_secret = is_of_key || has_secret(line) || SECRET_KEYWORDS.iter().any(|keyword| lower.contains(keyword));
         is_in_key = (is_in_key || line.contains("PRIVATE KEY-----")) && !line.contains("-----END");
-        if is_secret { REMOVED.to_owned() } else { printable(line) }
+        if is_secret { REMOVED_LINE_NOTICE.to_owned() } else { printable(line) }
     });
     Vec::from_iter(shown).join("\n")
 }

@@ -62,7 +62,8 @@ pub(super) fn run(args: &Args, group: &str) -> Outcome {
     let mut cluster = args.common.cluster()?;
     let partitions = cluster.partitions(&args.topics, &[])?;
     let (stop, mut progress) = (Stop::on_signals(), Progress::beside(&io::stdout()));
-    // Joining gives the group a start in new topics.
+    // The start offsets are read before joining, because joining gives the group a start offset in topics that are new
+    // to it.
     let starts = stop.at_once_during(|| share::read(&mut cluster, group))?;
     let member = stop.at_once_during(|| Member::join(&cluster, group, &args.topics))?;
     let backlog = Backlog::of(&mut cluster, group, &partitions, &starts)?;
@@ -229,7 +230,8 @@ impl Backlog {
             Some(start) if start.offset >= 0 => {
                 range.is_empty() || start.offset >= range.end || start.unfinished == Some(0)
             }
-            // A fetch may decide the start. Without one, the next run would skip the records that arrive until then.
+            // The group has no start offset here yet, and a fetch may set it. If the command ended without a fetch, its
+            // next run would skip the records that arrive in between.
             undecided => has_fetched && (range.is_empty() || undecided.is_some() && self.begins_at_end),
         }))
     }

@@ -1,8 +1,8 @@
 //! Samples the stacks of running brokers with `perf`.
 //!
-//! *Invariants*: perf and its data end with this process, however that ends: perf stops when its input closes, and its
-//! file has no name.
-//! *Why the event `cpu-clock`*: it is a timer, so it works without hardware counters, as in most virtual machines.
+//! *Invariants*: neither perf nor its data outlives this process, even after a kill: perf stops when its input closes,
+//! and its file is unlinked.
+//! *Why the event `cpu-clock`*: it is a timer, so it works without hardware counters, which most virtual machines lack.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read};
@@ -15,16 +15,17 @@ use std::{fmt, thread};
 use operator::note;
 
 use super::stacks::Stacks;
-use super::{list, symbols};
+use super::{comma_separated, symbols};
 use crate::process::BrokerProcess;
 use crate::profile::at;
 use crate::stop::Stop;
 
-/// perf fails if a thread ends while it attaches, and the kernel's workers come and go.
+/// How often perf is started before the command gives up. perf fails if a thread ends while perf attaches, and the
+/// kernel's io_uring workers often end.
 const ATTACH_ATTEMPTS: usize = 20;
-const PAUSE: Duration = Duration::from_millis(50);
-const MISSING: &str = "perf is not installed: install the package linux-perf (Debian), linux-tools-$(uname -r) \
-                       (Ubuntu) or perf (others). For a broker in a container, run this command on the host";
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const PERF_NOT_INSTALLED: &str = "perf is not installed: install the package linux-perf (Debian), \
+    linux-tools-$(uname -r) (Ubuntu) or perf (others). For a broker in a container, run this command on the host";
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 pub(super) enum Unwinding {
@@ -38,13 +39,14 @@ impl Unwinding {
     fn flag(self) -> &'static str {
         match self {
             Self::Fp => "--call-graph=fp",
-            // The most stack that the kernel copies. Futures lie on the stack, so frames are large.
+            // 65528 is the most bytes of stack that the kernel copies. The broker's frames are large, because they hold
+            // futures.
             Self::Dwarf => "--call-graph=dwarf,65528",
         }
     }
 
-    /// Keeps the data of busy shards to a few hundred megabytes. The frequency is odd, so that the samples do not keep
-    /// step with the broker's timers.
+    /// Chooses a sampling frequency that keeps the samples of busy shards within a few hundred megabytes. The frequency
+    /// is odd, so that the samples do not keep step with the broker's timers.
     fn frequency_hz(self, shards: u32, duration: Duration) -> u32 {
         let shard_seconds = f64::from(shards) * duration.as_secs_f64();
         let within = |samples_max: f64| (samples_max / shard_seconds) as u32 | 1;
@@ -54,6 +56,7 @@ impl Unwinding {
         }
     }
 
+    /// The advice to the user when this method has found many incomplete stacks.
     pub(super) fn remedy(self) -> &'static str {
         match self {
             Self::Fp => "this build lacks frame pointers or symbols. Try --call-graph dwarf, or upgrade the broker",
@@ -62,8 +65,8 @@ impl Unwinding {
     }
 }
 
-/// What to sample, and how.
-pub(super) struct Sampling {
+/// Runs perf on the chosen brokers, or on one shard of each.
+pub(super) struct Sampler {
     brokers: Vec<BrokerProcess>,
     shard: Option<u32>,
     unwinding: Unwinding,
@@ -71,34 +74,35 @@ pub(super) struct Sampling {
     pub(super) frequency_hz: u32,
 }
 
+/// The samples that `perf record` has written, and for how long it has recorded.
 pub(super) struct Recording {
     pub(super) data: File,
     pub(super) length: Duration,
 }
 
-impl Sampling {
+impl Sampler {
     pub(super) fn new(
         brokers: Vec<BrokerProcess>,
         shard: Option<u32>,
         unwinding: Unwinding,
         duration: Duration,
-    ) -> Result<Sampling, String> {
+    ) -> Result<Sampler, String> {
         if let Some(broker) = brokers.iter().find(|broker| shard >= Some(broker.shards())) {
             let shards = units::count(broker.shards(), "shard");
             return Err(format!("there is no such shard: process {} has {shards}, counted from 0", broker.pid));
         }
         let shards = brokers.iter().map(|broker| if shard.is_some() { 1 } else { broker.shards() }).sum();
-        Ok(Sampling { brokers, shard, unwinding, duration, frequency_hz: unwinding.frequency_hz(shards, duration) })
+        Ok(Sampler { brokers, shard, unwinding, duration, frequency_hz: unwinding.frequency_hz(shards, duration) })
     }
 
-    /// Ends early on a signal, or when a broker ends.
+    /// Records samples for the chosen duration. The recording ends early on a signal, or when a broker ends.
     pub(super) fn record(&self, stop: &Stop) -> Result<Recording, String> {
         let data = tempfile::tempfile().map_err(at(&std::env::temp_dir()))?;
         let mut perf = self.attach(&data)?;
         note(format_args!("recording {self} for {}", units::time(self.duration.as_millis() as u64)));
         let began = Instant::now();
         while began.elapsed() < self.duration && !stop.is_asked() && matches!(perf.try_wait(), Ok(None)) {
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
             if let Some(ended) = self.brokers.iter().find(|broker| !broker.is_running()) {
                 note(format_args!("process {} has ended", ended.pid));
                 break;
@@ -106,45 +110,47 @@ impl Sampling {
         }
         let length = began.elapsed();
         let ended = perf.wait_with_output().map_err(cannot_run)?;
-        let said = String::from_utf8_lossy(&ended.stderr);
+        let stderr = String::from_utf8_lossy(&ended.stderr);
         // perf ends itself with a signal when the last sampled thread has ended.
         if ended.status.code().is_some_and(|code| code != 0) {
-            return Err(explain(&said));
+            return Err(explain_failure(&stderr));
         }
         // On a busy machine perf may drop samples.
-        said.lines().filter(|line| line.contains("lost")).for_each(|line| note(format_args!("perf: {line}")));
+        stderr.lines().filter(|line| line.contains("lost")).for_each(|line| note(format_args!("perf: {line}")));
         Ok(Recording { data, length })
     }
 
-    /// Returns once perf records. It goes on until its input is closed.
+    /// Starts `perf record`, and returns once it is recording. perf records until its standard input is closed.
     fn attach(&self, data: &File) -> Result<Child, String> {
-        let mut said = String::new();
+        let mut stderr = String::new();
         for _ in 0..ATTACH_ATTEMPTS {
-            // perf would try to rename a file that has content.
+            // The file is emptied after a failed attempt, because perf tries to rename an output file that has content.
             data.set_len(0).map_err(cannot_run)?;
-            let mut perf = self.recorder(data).spawn().map_err(cannot_run)?;
+            let mut perf = self.record_command(data).spawn().map_err(cannot_run)?;
             if perf.stdout.as_mut().expect("it is piped").read_exact(&mut [0]).is_ok() {
                 return Ok(perf);
             }
-            said = String::from_utf8_lossy(&perf.wait_with_output().map_err(cannot_run)?.stderr).into();
-            if remedy(&said).is_some() {
+            stderr = String::from_utf8_lossy(&perf.wait_with_output().map_err(cannot_run)?.stderr).into();
+            if remedy(&stderr).is_some() {
                 break;
             }
         }
-        Err(explain(&said))
+        Err(explain_failure(&stderr))
     }
 
-    fn recorder(&self, data: &File) -> Command {
+    fn record_command(&self, data: &File) -> Command {
         let mut perf = perf("record");
         // Without build ids, perf leaves no copy of each profiled program in the home directory.
         perf.args(["--event=cpu-clock", "--no-buildid", "--no-buildid-cache", "--inherit", self.unwinding.flag()]);
         perf.args(["--freq", &self.frequency_hz.to_string(), "--output", &path_of(data)]);
         match self.shard {
-            Some(shard) => perf.arg("--tid").arg(list(self.brokers.iter().flat_map(|it| it.threads_of(shard)))),
+            Some(shard) => {
+                perf.arg("--tid").arg(comma_separated(self.brokers.iter().flat_map(|it| it.threads_of(shard))))
+            }
             None => perf.arg("--pid").arg(self.pids()),
         };
         perf.args(["--", "/bin/sh", "-c", "echo; read line; true"]);
-        // In a group of its own, perf does not get the terminal's Ctrl-C.
+        // In a process group of its own, perf does not get the terminal's Ctrl-C.
         perf.stdin(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         perf
     }
@@ -165,11 +171,11 @@ impl Sampling {
     }
 
     fn pids(&self) -> String {
-        list(self.brokers.iter().map(|broker| broker.pid))
+        comma_separated(self.brokers.iter().map(|broker| broker.pid))
     }
 }
 
-impl fmt::Display for Sampling {
+impl fmt::Display for Sampler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(shard) = self.shard {
             write!(f, "shard {shard} of ")?;
@@ -180,29 +186,34 @@ impl fmt::Display for Sampling {
 
 fn perf(subcommand: &str) -> Command {
     let mut perf = Command::new("perf");
-    // Some distributions let perf download symbols, which hangs behind a firewall.
+    // With `DEBUGINFOD_URLS`, which some distributions set, perf downloads symbols, and that hangs behind a firewall.
     perf.arg(subcommand).env_remove("DEBUGINFOD_URLS").env("LC_ALL", "C").stdout(Stdio::piped());
     perf
 }
 
-/// The path by which another process opens a file without a name.
+/// The path in `/proc` by which another process can open an unlinked file of this process.
 fn path_of(file: &File) -> String {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
 }
 
 fn cannot_run(error: io::Error) -> String {
-    if error.kind() == ErrorKind::NotFound { MISSING.to_owned() } else { format!("cannot run perf: {error}") }
+    if error.kind() == ErrorKind::NotFound {
+        PERF_NOT_INSTALLED.to_owned()
+    } else {
+        format!("cannot run perf: {error}")
+    }
 }
 
-fn explain(said: &str) -> String {
-    remedy(said).unwrap_or_else(|| format!("perf record has failed: {}", said.trim()))
+fn explain_failure(stderr: &str) -> String {
+    remedy(stderr).unwrap_or_else(|| format!("perf record has failed: {}", stderr.trim()))
 }
 
-fn remedy(said: &str) -> Option<String> {
-    let says = |sign| said.to_lowercase().contains(sign);
+/// Returns advice for the user if perf's standard error shows a known cause of failure.
+fn remedy(stderr: &str) -> Option<String> {
+    let says = |sign| stderr.to_lowercase().contains(sign);
     // Ubuntu's `perf` is a script that looks for the build of the running kernel.
     if says("perf not found") {
-        Some(MISSING.to_owned())
+        Some(PERF_NOT_INSTALLED.to_owned())
     } else if says("no space left") {
         Some(format!("{} has no space for the samples: name another folder in TMPDIR", std::env::temp_dir().display()))
     } else if ["perf_event_paranoid setting", "permission", "not permitted", "not implemented"].into_iter().any(says) {

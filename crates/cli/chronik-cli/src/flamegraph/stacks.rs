@@ -1,4 +1,4 @@
-//! Sums up perf's samples by stack, judges whether the stacks are whole, and draws them.
+//! Sums up perf's samples by call stack, counts the stacks that are complete, and draws the flame graph.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,16 +7,18 @@ use std::io::{self, BufRead};
 use inferno::collapse::{Collapse, perf};
 use inferno::flamegraph;
 
-use crate::process::{SHARD_THREAD, WORKER_THREAD};
+use crate::process::{SHARD_THREAD_PREFIX, WORKER_THREAD_PREFIX};
 
-/// A whole stack has one of these frames: the start of a thread, of the program, or of a worker of io_uring.
-const ROOTS: [&str; 4] = ["::thread_start", "start_thread;", ";main;", "ret_from_fork"];
+/// The outermost frames of a thread, of the program, and of an io_uring worker. A stack is complete if it has one of
+/// them.
+const ROOT_FRAMES: [&str; 4] = ["::thread_start", "start_thread;", ";main;", "ret_from_fork"];
 
+/// The distinct call stacks of a recording, each with its number of samples.
 pub(super) struct Stacks(Vec<Stack>);
 
 struct Stack {
     thread: String,
-    /// `outermost;...;innermost`.
+    /// The names of the functions on the stack, as `outermost;...;innermost`.
     frames: String,
     samples: u64,
 }
@@ -26,28 +28,30 @@ impl Stack {
         let (stack, samples) = line.rsplit_once(' ')?;
         let (thread, frames) = stack.split_once(';')?;
         Some(Stack {
-            thread: if thread.starts_with(WORKER_THREAD) { "io_uring workers" } else { thread }.to_owned(),
-            frames: Vec::from_iter(frames.split(';').map(readable)).join(";"),
+            thread: if thread.starts_with(WORKER_THREAD_PREFIX) { "io_uring workers" } else { thread }.to_owned(),
+            frames: Vec::from_iter(frames.split(';').map(readable_function_name)).join(";"),
             samples: samples.parse().ok()?,
         })
     }
 
-    /// All shards share one tower, because 64 of them side by side would be too narrow to read.
-    fn line(&self) -> String {
-        let tower = if self.thread.starts_with(SHARD_THREAD) { "shard" } else { &self.thread };
-        format!("{tower};{} {}", self.frames, self.samples)
+    /// The stack as a line of input for the drawing library. All shard threads are merged under the name `shard`,
+    /// because 64 of them side by side would be too narrow to read.
+    fn folded_line(&self) -> String {
+        let root_name = if self.thread.starts_with(SHARD_THREAD_PREFIX) { "shard" } else { &self.thread };
+        format!("{root_name};{} {}", self.frames, self.samples)
     }
 }
 
-fn readable(frame: &str) -> String {
-    // An older perf does not know Rust's newer form of symbols.
+fn readable_function_name(frame: &str) -> String {
+    // Older versions of perf do not demangle Rust's v0 symbols.
     let name = format!("{:#}", rustc_demangle::demangle(frame));
-    // A narrow box shows only the end of a name, which would be the same for every async function.
+    // The closure suffix is removed: a narrow box shows only the end of a name, and every async function has this
+    // suffix.
     name.trim_end_matches("::{{closure}}").trim_end_matches("::{closure#0}").replace(';', ":")
 }
 
 impl Stacks {
-    /// Reads the output of `perf script`.
+    /// Reads the output of `perf script`, and merges the samples that have the same stack.
     pub(super) fn fold(script: impl BufRead) -> io::Result<Stacks> {
         let mut folded = Vec::new();
         perf::Folder::default().collapse(script, &mut folded)?;
@@ -58,13 +62,13 @@ impl Stacks {
         self.0.iter().map(|stack| stack.samples).sum()
     }
 
-    /// The share of the samples whose stack reaches the start of its thread.
-    pub(super) fn whole_share(&self) -> f64 {
-        let whole = self.0.iter().filter(|stack| ROOTS.iter().any(|root| stack.frames.contains(root)));
+    /// The fraction of the samples whose stack reaches the outermost frame of its thread.
+    pub(super) fn complete_fraction(&self) -> f64 {
+        let whole = self.0.iter().filter(|stack| ROOT_FRAMES.iter().any(|root| stack.frames.contains(root)));
         whole.map(|stack| stack.samples).sum::<u64>() as f64 / self.samples() as f64
     }
 
-    /// Each name of a thread with its samples, the most first.
+    /// Returns each thread name with its number of samples, in descending order of that number.
     pub(super) fn busiest_threads(&self) -> Vec<(&str, u64)> {
         let mut sums = BTreeMap::new();
         for stack in &self.0 {
@@ -81,7 +85,7 @@ impl Stacks {
         options.subtitle = Some(subtitle.to_owned());
         // A function keeps its colour from one picture to the next.
         options.deterministic = true;
-        let lines = Vec::from_iter(self.0.iter().map(Stack::line));
+        let lines = Vec::from_iter(self.0.iter().map(Stack::folded_line));
         let mut svg = Vec::new();
         flamegraph::from_lines(&mut options, lines.iter().map(String::as_str), &mut svg)
             .map_err(|error| format!("cannot draw the picture: {error}"))?;
@@ -105,7 +109,7 @@ mod tests {
         let broken = sample("shard-1", &["storage::append", "[unknown]"]);
         let script = [whole("shard-0"), whole("shard-1"), whole("shard-1"), broken].concat();
         let stacks = Stacks::fold(script.as_bytes()).unwrap();
-        assert_eq!(stacks.whole_share(), 0.75);
+        assert_eq!(stacks.complete_fraction(), 0.75);
         assert_eq!(stacks.busiest_threads(), [("shard-1", 3), ("shard-0", 1)]);
         let svg = String::from_utf8(stacks.draw("").unwrap()).unwrap();
         assert!(svg.contains("storage::append (3 samples, 75.00%)") && svg.contains("Task&lt;F&gt;::run (3"), "{svg}");

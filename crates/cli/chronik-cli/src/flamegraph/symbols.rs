@@ -1,7 +1,7 @@
 //! Lets perf name the functions of a broker whose program an upgrade has replaced.
 //!
-//! perf looks symbols up by path, where it would find nothing, or the new build. It gets a tree of links instead, in
-//! which that path leads to the running program.
+//! perf looks symbols up by the program's path. After an upgrade that path leads to nothing, or to the new build. So
+//! perf is given a temporary directory of symbolic links as its root, in which the path leads to the running program.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,18 +14,20 @@ use tempfile::TempDir;
 use crate::process::BrokerProcess;
 
 /// What the kernel appends to the path of a replaced file.
-const DELETED: &str = " (deleted)";
+const DELETED_SUFFIX: &str = " (deleted)";
 
-/// Returns the tree, which must stay until `perf` has ended.
+/// If a broker's program file was replaced, makes `perf` read symbols through a temporary directory of links. Returns
+/// that directory, which the caller must keep until `perf` has ended.
 pub(super) fn redirect_if_replaced(brokers: &[BrokerProcess], perf: &mut Command) -> io::Result<Option<TempDir>> {
-    if !brokers.iter().any(|broker| program(*broker).is_some_and(|path| path.ends_with(DELETED))) {
+    if !brokers.iter().any(|broker| program_path(*broker).is_some_and(|path| path.ends_with(DELETED_SUFFIX))) {
         return Ok(None);
     }
     let tree = tempfile::tempdir()?;
     for broker in brokers {
-        let Some(program) = program(*broker) else { continue };
-        // The samples have the plain path if the upgrade came during the recording.
-        for path in [&program, program.trim_end_matches(DELETED)] {
+        let Some(program) = program_path(*broker) else { continue };
+        // Both paths are linked: the samples have the one without " (deleted)" if the upgrade came during the
+        // recording.
+        for path in [&program, program.trim_end_matches(DELETED_SUFFIX)] {
             link(tree.path(), path, &broker.file("exe"))?;
         }
         let mappings = fs::read_to_string(broker.file("maps"))?;
@@ -34,16 +36,18 @@ pub(super) fn redirect_if_replaced(brokers: &[BrokerProcess], perf: &mut Command
             link(tree.path(), library, &broker.file(&format!("root{library}")))?;
         }
     }
-    // perf enters the broker's mount namespace, where the unit's PrivateTmp hides the tree. A descriptor stays valid.
+    // perf enters the broker's mount namespace, where systemd's PrivateTmp hides the directory of links. So perf gets
+    // the directory as an open descriptor, which stays valid there.
     perf.args(["--symfs=/proc/self/fd/0", "--kallsyms=/proc/kallsyms"]).stdin(File::open(tree.path())?);
     Ok(Some(tree))
 }
 
-fn program(broker: BrokerProcess) -> Option<String> {
+fn program_path(broker: BrokerProcess) -> Option<String> {
     fs::read_link(broker.file("exe")).ok()?.into_os_string().into_string().ok()
 }
 
-/// The first link for a path stays. Nothing is created through a link, because that would be outside the tree.
+/// Creates a symbolic link to `target` at `path` within `tree`. Does nothing if that path or one of its parents is
+/// already a link, because following the link would lead out of `tree`.
 fn link(tree: &Path, path: &str, target: &Path) -> io::Result<()> {
     let link = tree.join(path.trim_start_matches('/'));
     if link.ancestors().take_while(|place| *place != tree).any(Path::is_symlink) {

@@ -20,7 +20,7 @@ use crate::consume::membership::assigned;
 use crate::position::Isolation;
 
 const WHAT: &str = "cannot describe the group";
-const NEVER_COMMITTED: &str =
+const NEVER_COMMITTED_NOTE: &str =
     "The group has never committed an offset, so its members may have read more, and a stall may go unseen.";
 
 #[derive(Serialize)]
@@ -187,7 +187,7 @@ impl Description {
         let never = (lags
             && self.membership.kind() == Kind::Consumer
             && self.partitions.iter().all(|it| it.committed_offset.is_none()))
-        .then(|| NEVER_COMMITTED.to_owned());
+        .then(|| NEVER_COMMITTED_NOTE.to_owned());
         [behind, trend, stalled, never].into_iter().flatten()
     }
 }

@@ -11,7 +11,8 @@ use kafka_client::{Client, check, requests};
 use crate::Result;
 use crate::position::{Isolation, both_ends, known_ranges, local_starts, now_ms};
 
-/// For one command. The largest lags of a group come first.
+/// The most fetches that one command makes to find the ages of unread records. Within a group, the partitions with the
+/// largest lags are fetched first.
 pub(super) const SEARCHES_MAX: usize = 500;
 
 pub(super) struct Measured {
@@ -20,7 +21,8 @@ pub(super) struct Measured {
     pub commit_age_seconds: Option<u64>,
 }
 
-/// It is empty on Kafka, on an earlier build, and for a user who may not describe the cluster.
+/// Asks the coordinator what it has observed of the lag of `group`, or of all its groups. The answer is empty on Kafka,
+/// on an earlier build, and for a user who may not describe the cluster.
 pub(super) fn watched(coordinator: &mut Client, group: Option<&str>) -> Answer {
     let question = serde_json::to_vec(&Question { group: group.map(str::to_owned) }).expect("it is plain data");
     let request = requests::describe_cluster_extension(LAG_TAG, question);
@@ -110,7 +112,8 @@ fn search(leader: &mut Client, partition: &Partition, from: i64) -> Result<Resul
     Ok(check("cannot fetch", data.error_code, None).map(|()| Next::search(from, batches, aborted.collect())))
 }
 
-/// What fails stays unknown, and is shown so.
+/// Asks the leaders of `partitions` without retrying. A partition that fails is missing from the result, and the
+/// command shows its value as unknown.
 fn ask_once<T: Send>(
     cluster: &mut Cluster,
     partitions: &[Partition],

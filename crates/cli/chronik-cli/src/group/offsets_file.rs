@@ -1,6 +1,7 @@
 //! Reads the file of `chronik group seek --from-file`, also after a spreadsheet has saved it.
 //!
-//! *Invariants*: only empty rows, comments and a header are passed over. Any other row may be meant as an offset.
+//! *Invariants*: only empty rows, comments and a header are skipped. Any other row that cannot be read is an error,
+//! because the user may have meant it as an offset.
 
 use std::path::Path;
 
@@ -10,7 +11,8 @@ use kafka_client::encoding::decode;
 use crate::Result;
 
 const HEADER: [&str; 3] = ["topic", "partition", "offset"];
-/// No topic has one of these in its name. A row must use only one kind, because a comma may be part of a number.
+/// The characters that may separate cells. None is allowed in a topic name. A row must use only one of them, because a
+/// comma may also be part of a number.
 const SEPARATORS: [char; 4] = [';', '|', '\t', ','];
 
 pub(super) fn read(path: &Path) -> Result<Each<i64>> {
@@ -25,7 +27,7 @@ fn parse(text: &str) -> Result<Each<i64>, String> {
         if is_without_offset(line) {
             continue;
         }
-        let row = SEPARATORS.iter().find_map(|separator| row(&cells(line, &[*separator])));
+        let row = SEPARATORS.iter().find_map(|separator| parse_row(&cells(line, &[*separator])));
         let (partition, offset) =
             row.ok_or_else(|| format!("line {number} is not TOPIC,PARTITION,OFFSET with plain whole numbers"))?;
         if offsets.insert(partition, offset).is_some() {
@@ -41,14 +43,15 @@ fn is_without_offset(line: &str) -> bool {
     cells.first().is_none_or(|first| first.starts_with('#')) || cells == HEADER || cells == ["sep="]
 }
 
-/// Leaves out the empty cells around the row. Kafka's `--export` puts long names in quotes.
+/// Splits a line into cells, without the empty cells at both ends. Quotes are removed, because Kafka's `--export` puts
+/// long names in quotes.
 fn cells<'a>(line: &'a str, separators: &[char]) -> Vec<&'a str> {
     let is_padding = |it: char| it.is_whitespace() || it == '"';
     let filled = line.trim_matches(|it| is_padding(it) || separators.contains(&it));
     filled.split_terminator(separators).map(|cell| cell.trim_matches(is_padding)).collect()
 }
 
-fn row(cells: &[&str]) -> Option<(Partition, i64)> {
+fn parse_row(cells: &[&str]) -> Option<(Partition, i64)> {
     let [topic, index, offset] = *cells else { return None };
     Some((Partition::new(topic, index.parse().ok()?), offset.parse().ok().filter(|it| *it >= 0)?))
 }

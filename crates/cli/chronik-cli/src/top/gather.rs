@@ -14,75 +14,84 @@ use serde::Serialize;
 
 use crate::Result;
 
-/// A frozen broker delays the figures of the others for this long.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// The longest wait for a broker's response. An unresponsive broker delays the screen for this long.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The busiest clients, topics and shards, summed over the brokers that have answered.
 #[derive(Serialize)]
-pub(super) struct Load {
+pub(super) struct ClusterLoad {
     /// The brokers whose figures are included.
     pub brokers: Vec<i32>,
-    pub missing: Vec<Missing>,
+    pub missing: Vec<MissingBroker>,
     #[serde(flatten)]
     pub busiest: Busiest,
 }
 
+/// A broker that has not reported its load, with the reason.
 #[derive(Serialize)]
-pub(super) struct Missing {
+pub(super) struct MissingBroker {
     broker: i32,
     reason: String,
 }
 
-impl Missing {
+impl MissingBroker {
     pub(super) fn line(&self) -> String {
         format!("no figures of broker {}: {}", self.broker, self.reason)
     }
 }
 
-pub(super) struct Brokers {
+pub(super) struct BrokerConnections {
+    /// A connection to any broker, over which the list of brokers is refreshed.
     any: Client,
+    /// The broker that `--broker` selects. `None` selects all brokers.
     only: Option<i32>,
-    /// `None` for a broker that lacks this client's listener.
-    each: BTreeMap<i32, Option<Client>>,
+    /// A client for each selected broker. It is `None` for a broker that lacks the listener which this command uses.
+    by_id: BTreeMap<i32, Option<Client>>,
 }
 
 type Addresses = BTreeMap<i32, Option<String>>;
 
-impl Brokers {
-    pub(super) fn find(common: &Common, only: Option<i32>) -> Result<Brokers> {
+impl BrokerConnections {
+    pub(super) fn find(common: &Common, only: Option<i32>) -> Result<BrokerConnections> {
         let mut first = common.client();
         let addresses = addresses(&mut first)?;
         if let Some(id) = only.filter(|id| !addresses.contains_key(id)) {
             return Err(format!("there is no broker {id}; see `chronik broker list`").into());
         }
-        let any = Client::new(common.addresses(), first.timeout().min(ANSWER_MAX), common.settings());
-        let mut brokers = Brokers { any, only, each: BTreeMap::new() };
-        brokers.set(addresses);
+        let any = Client::new(common.addresses(), first.timeout().min(RESPONSE_TIMEOUT), common.settings());
+        let mut brokers = BrokerConnections { any, only, by_id: BTreeMap::new() };
+        brokers.update_clients(addresses);
         Ok(brokers)
     }
 
-    /// Learns of new and removed brokers. After a failure, the known ones are asked, and each says what is wrong.
+    /// Updates the list of brokers. If that fails, the old list stays, and the next `read_load` reports an error for
+    /// each broker that does not answer.
     pub(super) fn refresh(&mut self) {
         match addresses(&mut self.any) {
-            Ok(addresses) => self.set(addresses),
+            Ok(addresses) => self.update_clients(addresses),
             Err(_) => self.any.move_on(),
         }
     }
 
-    fn set(&mut self, addresses: Addresses) {
+    fn update_clients(&mut self, addresses: Addresses) {
         self.any.also(addresses.values().flatten().cloned());
-        let mut known = std::mem::take(&mut self.each);
+        let mut known = std::mem::take(&mut self.by_id);
         for (id, address) in addresses.into_iter().filter(|(id, _)| self.only.is_none_or(|only| only == *id)) {
             let open = known.remove(&id).flatten().filter(|client| Some(client.address()) == address.as_deref());
-            self.each.insert(id, open.or_else(|| Some(self.any.to(&address?))));
+            self.by_id.insert(id, open.or_else(|| Some(self.any.to(&address?))));
         }
     }
 
-    /// Fails if no broker has figures.
-    pub(super) fn ask(&mut self, selection: Selection) -> Result<Load> {
-        // A client may be among the busiest of the cluster without being so on each broker.
+    /// Asks all selected brokers in parallel, and sums up their load. Fails only if no broker reports its load.
+    pub(super) fn read_load(&mut self, selection: Selection) -> Result<ClusterLoad> {
+        // Each broker is asked for the most rows, because a client may be among the busiest of the cluster without
+        // being among the busiest of each broker.
         let asked = Selection { rows: ROWS_MAX, ..selection };
         let answers = std::thread::scope(|scope| {
-            let each = self.each.iter_mut().map(|(id, client)| scope.spawn(|| (*id, ask(*id, client.as_mut(), asked))));
+            let each = self
+                .by_id
+                .iter_mut()
+                .map(|(id, client)| scope.spawn(|| (*id, ask_for_busiest(*id, client.as_mut(), asked))));
             Vec::from_iter(Vec::from_iter(each).into_iter().map(|thread| thread.join().expect("it does not panic")))
         });
         let mut parts = BTreeMap::new();
@@ -90,19 +99,19 @@ impl Brokers {
         for (broker, answer) in answers {
             match answer {
                 Ok(busiest) => _ = parts.insert(broker, busiest),
-                Err(failure) => missing.push(Missing { broker, reason: failure.to_string() }),
+                Err(failure) => missing.push(MissingBroker { broker, reason: failure.to_string() }),
             }
         }
         if parts.is_empty() {
-            let lines = missing.iter().map(Missing::line).reduce(|lines, line| lines + "\n" + &line);
+            let lines = missing.iter().map(MissingBroker::line).reduce(|lines, line| lines + "\n" + &line);
             return Err(lines.unwrap_or_else(|| "there is no such broker now".to_owned()).into());
         }
         let brokers = parts.keys().copied().collect();
-        Ok(Load { brokers, missing, busiest: Busiest::sum(parts.into_values()).select(selection) })
+        Ok(ClusterLoad { brokers, missing, busiest: Busiest::sum(parts.into_values()).select(selection) })
     }
 }
 
-/// Fenced brokers are included, so that one that is down is named.
+/// Returns the address of each broker. Fenced brokers are included, so that a broker that is down is listed as missing.
 fn addresses(client: &mut Client) -> Result<Addresses> {
     client.open()?;
     let lists_fenced = client.supports_version::<DescribeClusterRequest>(2);
@@ -112,11 +121,11 @@ fn addresses(client: &mut Client) -> Result<Addresses> {
     Ok(brokers.map(|it| (it.broker_id.0, (!it.host.is_empty()).then(|| address(&it.host, it.port)))).collect())
 }
 
-fn ask(id: i32, client: Option<&mut Client>, selection: Selection) -> Result<Busiest> {
+fn ask_for_busiest(id: i32, client: Option<&mut Client>, selection: Selection) -> Result<Busiest> {
     let client = client.ok_or_else(|| "it lacks the listener that this command uses".to_owned())?;
     let question = Question { busiest: Some(selection), ..Question::default() };
-    let Some(json) = tagged(client, LOAD_TAG, serde_json::to_vec(&question).expect("it is plain data"))? else {
-        let reason = match tagged(client, DELETED_TAG, Vec::new())? {
+    let Some(json) = call_extension(client, LOAD_TAG, serde_json::to_vec(&question).expect("it is plain data"))? else {
+        let reason = match call_extension(client, DELETED_TAG, Vec::new())? {
             Some(_) => "it runs an earlier build of Chronik: upgrade it first",
             None => "it is Apache Kafka, or another broker that does not report its load",
         };
@@ -129,8 +138,8 @@ fn ask(id: i32, client: Option<&mut Client>, selection: Selection) -> Result<Bus
     answer.busiest.ok_or_else(|| "it is starting, or has a blocked shard".to_owned().into())
 }
 
-/// `None` if the broker does not know the tag.
-fn tagged(client: &mut Client, tag: i32, question: Vec<u8>) -> Result<Option<Bytes>> {
+/// Calls Chronik's extension `tag` of DescribeCluster. Returns `None` if the broker does not know the extension.
+fn call_extension(client: &mut Client, tag: i32, question: Vec<u8>) -> Result<Option<Bytes>> {
     let mut cluster = client.call(&requests::describe_cluster_extension(tag, question))?;
     check("refused", cluster.error_code, cluster.error_message.as_ref())?;
     Ok(cluster.unknown_tagged_fields.remove(&tag))

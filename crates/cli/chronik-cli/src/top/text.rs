@@ -1,23 +1,25 @@
-//! The tables of `chronik top`, whole or fitted to a screen. Pure.
+//! Formats the tables of `chronik top`, in full or fitted to a screen. This module does no I/O.
 
 use extensions::load::{Busiest, ClientRates, Order, Selection, ShardRates, TopicRates, Usage};
 use operator::table::{or_dash, printable};
 use units::{count, size, thousands};
 
-use super::gather::Load;
+use super::gather::ClusterLoad;
 use crate::terminal::table;
 
-/// Names are not cut below this length. The last columns are cut instead.
+/// The shortest length to which a name is abbreviated. A table that is still too wide loses its last columns.
 const NAME_CHARS_MIN: usize = 16;
-/// A screen shows one trouble for this many of its lines, so that the tables keep their room.
+/// A screen shows one warning about the load for every this many lines of its height, so that the warnings leave room
+/// for the tables.
 const LINES_PER_TROUBLE: usize = 20;
 
-pub(super) fn all(load: &Load) -> String {
+pub(super) fn unabridged(load: &ClusterLoad) -> String {
     with_width(load, usize::MAX)
 }
 
-/// Drops the least busy rows until the text fits, with a free line for the cursor.
-pub(super) fn fitted(mut load: Load, order: Order, width: usize, height: usize) -> String {
+/// Formats the tables for a screen. The least busy rows are dropped until the text fits and leaves a line for the
+/// cursor.
+pub(super) fn fitted_to_screen(mut load: ClusterLoad, order: Order, width: usize, height: usize) -> String {
     let mut text = String::new();
     load.busiest.troubles.truncate(height / LINES_PER_TROUBLE);
     for rows in (1..=height).rev() {
@@ -30,14 +32,14 @@ pub(super) fn fitted(mut load: Load, order: Order, width: usize, height: usize) 
     text
 }
 
-fn with_width(Load { brokers, missing, busiest }: &Load, width: usize) -> String {
+fn with_width(ClusterLoad { brokers, missing, busiest }: &ClusterLoad, width: usize) -> String {
     let mut head =
         format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.seconds);
     head.extend(missing.iter().map(|broker| printable(&broker.line()) + "\n"));
     head.extend(busiest.troubles.iter().map(|it| wrapped("", &it.what, width) + &wrapped("  ", &it.remedy, width)));
-    let clients = narrowed(width, |name_chars| clients(busiest, name_chars));
-    let topics = narrowed(width, |name_chars| topics(&busiest.topics, name_chars));
-    [head, clients, topics, narrowed(width, |_| shards(&busiest.shards))].join("\n")
+    let clients = table_within_width(width, |name_chars| clients(busiest, name_chars));
+    let topics = table_within_width(width, |name_chars| topics(&busiest.topics, name_chars));
+    [head, clients, topics, table_within_width(width, |_| shards(&busiest.shards))].join("\n")
 }
 
 /// Breaks a sentence into lines between its words.
@@ -52,21 +54,24 @@ fn wrapped(indent: &str, sentence: &str, width: usize) -> String {
     lines.join("\n") + "\n"
 }
 
-/// `table` takes the greatest length of a name.
-fn narrowed(width: usize, table: impl Fn(usize) -> String) -> String {
+/// Formats a table with ever shorter names until it fits into `width`. The argument of `table` is the most characters
+/// that a name may have.
+fn table_within_width(width: usize, table: impl Fn(usize) -> String) -> String {
     let mut attempts = (NAME_CHARS_MIN..=width).rev().step_by(4).map(&table);
     let fitting = attempts.find(|text| text.lines().all(|line| line.chars().count() <= width));
     fitting.unwrap_or_else(|| without_last_columns(&table(NAME_CHARS_MIN), width))
 }
 
-/// Cuts where a heading begins, because a part of a number would be misread.
+/// Drops the columns that do not fit into `width`. No column is cut in the middle, because a part of a number would be
+/// misread.
 fn without_last_columns(table: &str, width: usize) -> String {
     let head = table.lines().next().unwrap_or_default().as_bytes();
     let end = head.windows(2).take(width + 1).rposition(|pair| pair[0] == b' ' && pair[1] != b' ');
     table.lines().flat_map(|line| line.chars().take(end.unwrap_or(width)).chain(['\n'])).collect()
 }
 
-/// Cuts the middle, because the ids of one application often differ only at the end.
+/// Abbreviates a name by replacing its middle with `…`. The end stays, because the client ids of one application often
+/// differ only there.
 fn shortened(name: &str, chars_max: usize) -> String {
     let mut chars = Vec::from_iter(printable(name).chars());
     if chars.len() > chars_max {
@@ -147,8 +152,9 @@ mod tests {
         let client = |n| json!({"client_id": format!("\x1b[2J\n{n:0>150}"), "address": "::1", "requests": n});
         let mut lists = json!({"clients": Vec::from_iter((0..50).map(client)), "shards": vec![json!({}); 128]});
         lists["troubles"] = json!(vec![Kind::ShardSaturated.found("saturated".into()); 30]);
-        let load = Load { brokers: vec![1], missing: Vec::new(), busiest: serde_json::from_value(lists).unwrap() };
-        let text = fitted(load, Order::Requests, 80, 24);
+        let load =
+            ClusterLoad { brokers: vec![1], missing: Vec::new(), busiest: serde_json::from_value(lists).unwrap() };
+        let text = fitted_to_screen(load, Order::Requests, 80, 24);
         assert!(text.lines().count() < 24 && text.lines().all(|line| line.chars().count() < 80), "{text}");
         assert!(
             ["…0000049", "(all others)", "TOPIC", "SHARD", "saturated"].iter().all(|part| text.contains(part)),

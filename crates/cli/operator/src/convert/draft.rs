@@ -123,7 +123,8 @@ impl Draft {
         }
     }
 
-    /// An example for a refused setting whose default would not do for a broker of a cluster.
+    /// Returns an example value for a setting whose converted value the broker refuses, if the broker is part of a
+    /// cluster and cannot use the setting's default.
     fn example_for_cluster(&self, name: &str) -> Option<String> {
         let example = match name {
             "raft-addr" => format!("0.0.0.0:{}", self.value(name)?.rsplit_once(':')?.1),

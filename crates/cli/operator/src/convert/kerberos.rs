@@ -1,9 +1,10 @@
-//! Converts Kerberos. Kafka finds its keytab and its principal in JAAS settings, which this broker does not have.
+//! Converts Kafka's Kerberos settings. Kafka takes its keytab and its principal from JAAS settings, whereas Chronik has
+//! plain settings for the keytab and the service name.
 
 use super::draft::Draft;
 use super::properties::Property;
 
-/// Follows the prefix of a listener.
+/// The name of a listener's JAAS setting for Kerberos, without the prefix `listener.name.NAME.`.
 pub(super) const JAAS: &str = "gssapi.sasl.jaas.config";
 const KEYTAB: &str = "sasl.kerberos.keytab";
 const SERVICE: &str = "sasl.kerberos.service.name";
@@ -15,13 +16,14 @@ pub(super) fn convert_jaas(property: &Property, draft: &mut Draft) {
         Some(path) => draft.set(&format!("{prefix}{KEYTAB}"), path, property.origin()),
         None => draft.discard(property, "it names no keytab by an absolute path"),
     }
-    // Kafka serves as this principal, whatever its setting for the service says.
+    // Kafka takes its service name from the JAAS principal, even if `sasl.kerberos.service.name` differs.
     if let Some((service, _)) = options.get("principal").and_then(|principal| principal.split_once('/')) {
         draft.set(&format!("{prefix}{SERVICE}"), service, property.origin());
     }
 }
 
-/// `prefix` is that of a listener with GSSAPI.
+/// Asks the user to fill in a keytab if the listener has none. `prefix` begins the setting names of a listener that has
+/// GSSAPI.
 pub(super) fn require_keytab(prefix: &str, draft: &mut Draft) {
     if !draft.has(&format!("{prefix}{KEYTAB}")) {
         draft.gap(

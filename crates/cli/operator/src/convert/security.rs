@@ -52,7 +52,8 @@ pub(super) fn is_about_security(property: &Property) -> bool {
 pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft: &mut Draft) {
     let is_ours = |it: &&Property| is_about_security(it) || it.name.starts_with(OF_LISTENER);
     let mut names: Vec<_> = properties.iter().filter(is_ours).map(|it| (it.line, it.name.clone())).collect();
-    // The principal of Kerberos overrides a setting for the service.
+    // JAAS settings are converted last, so that the service name in their principal overrides
+    // `sasl.kerberos.service.name`.
     names.sort_by_key(|(line, name)| (name.ends_with(kerberos::JAAS), *line));
     for property in names.iter().filter_map(|(_, name)| properties.take(name)) {
         // Kafka takes these with or without the mechanism's name.
