@@ -170,6 +170,7 @@ impl Audit {
             .or_else(|| self.check_drive_budgets(world).err()))
     }
 
+    /// Checks that no running broker has a background operation that has been waiting for its drive for seconds.
     fn check_drive_budgets(&self, world: &World) -> Result<(), Breach> {
         for (id, running) in self.brokers.iter().zip(&self.running).filter(|(id, _)| world.is_up(**id)) {
             let delayed = |metrics: Arc<Metrics>| metrics.shards.iter().map(|it| it.background_delayed.get()).sum();

@@ -58,7 +58,8 @@ pub(crate) enum Checker {
     Placed,
     /// No damaged segment is left on an idle replica.
     Repaired,
-    /// On an idle broker, no background work keeps a part of a drive's budget, or waits for it, for seconds.
+    /// On an idle broker, no background operation holds or awaits a part of a drive's I/O budget for seconds. Such an
+    /// operation shows that budget has leaked.
     DriveBudget,
     /// An idempotent producer leaves no gap, and no duplicate of a batch that was not deleted.
     Sequence,
@@ -96,14 +97,16 @@ pub(crate) enum Checker {
     OneOwner,
     /// A committed offset stays until the next commit.
     CommittedOffsets,
-    /// Commits that a connection sends without waiting take effect in their order, and before a later OffsetFetch.
+    /// Offset commits that are pipelined on one connection take effect in their order, and before a later OffsetFetch
+    /// on that connection.
     CommitOrder,
     /// A share group does not get a record again, in that or a later leader epoch, if its acceptance or rejection was
     /// confirmed. A reset begins anew.
     QueueOnce,
     /// Every record that a share group has passed was accepted, rejected, deleted, or delivered as often as it may be.
     QueueAll,
-    /// A share group that begins at the end has a stored start in each partition that a member has been assigned.
+    /// A share group that begins at the latest offset has a stored start offset in each partition that is assigned to a
+    /// member.
     QueueStart,
     /// In a leader epoch, two share sessions never hold a record at once.
     OneLock,

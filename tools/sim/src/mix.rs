@@ -104,7 +104,8 @@ pub(crate) struct Mix {
     pub first_producer_epoch: i16,
     /// A budget so small that brokers forget producers between their transactions. All brokers share it.
     pub producer_bytes_max: Option<usize>,
-    /// Whether shards keep one file open, and as little of tails, indexes and abort entries as they can.
+    /// Whether each shard keeps only one file open, and has the smallest memory limits for log tails, indexes and
+    /// entries of aborted transactions.
     pub has_tiny_log_limits: bool,
     /// A budget so small that fetches wait for one another.
     pub fetched_bytes_max: Option<usize>,

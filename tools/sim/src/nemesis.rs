@@ -19,7 +19,7 @@ use storage::disk::{Fault, SimDisk};
 use crate::mix::{Feature, Mix};
 use crate::process::Running;
 use crate::world::{Crash, MS, MachineId, SECOND, World};
-use restart::Stopping;
+use restart::StoppingBroker;
 use restore::Restore;
 pub(crate) use restore::Restored;
 
@@ -32,7 +32,7 @@ pub(crate) enum Strike {
     Power,
     /// All machines that may crash lose power at the same time.
     PowerOfAll,
-    /// A process is stopped in order and started again, and may crash at any step of that.
+    /// A broker is shut down cleanly and started again. It may crash during the shutdown or the start.
     Restart,
     /// A process is killed, and stays down for longer than tombstones are kept.
     Absence,
@@ -169,7 +169,7 @@ pub(crate) struct Nemesis {
     planned_kill: Option<(u64, MachineId)>,
     restore: Option<Restore>,
     running: BTreeMap<MachineId, Running>,
-    stopping: Option<Stopping>,
+    stopping: Option<StoppingBroker>,
 }
 
 impl Nemesis {
@@ -369,7 +369,7 @@ impl Nemesis {
         }
     }
 
-    /// Returns when the process will start.
+    /// Schedules the start of the victim's process after a random downtime, and returns the time of that start.
     fn plan_restart(&mut self, world: &mut World, victim: MachineId) -> u64 {
         let start_ns = world.now_ns() + world.dice.random_range(MS..=self.mix.down_ms_max * MS);
         self.mends.push((start_ns, Mend::Restart(victim)));

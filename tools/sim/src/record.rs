@@ -23,8 +23,8 @@ impl Record {
         std::str::from_utf8(self.value.as_ref()?.split(|byte| *byte == b' ').next()?).ok()
     }
 
-    /// The records of one batch, with their offsets. Only the codecs are the broker's own: its decoder of records could
-    /// share an error with its encoder.
+    /// Decodes the records of one batch, with their offsets. Only the decompression is the broker's code. The broker's
+    /// decoder of records is not used, because it could share an error with the broker's encoder.
     pub(crate) fn all_of(header: &BatchHeader, mut batch: Bytes) -> Result<Vec<(i64, Record)>> {
         if header.record_count == 0 {
             return Ok(Vec::new());

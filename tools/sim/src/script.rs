@@ -130,7 +130,7 @@ impl Cluster {
         self.until_ready(&[broker]);
     }
 
-    /// Does what SIGTERM does.
+    /// Begins a clean shutdown of the broker, as SIGTERM does.
     pub(crate) fn begin_stop(&self, broker: i32) {
         self.node(broker).running.begin_stop();
     }

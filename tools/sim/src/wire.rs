@@ -66,7 +66,7 @@ impl Wire {
 
     /// Sends a request that gets no response.
     #[cfg(test)]
-    pub(crate) async fn tell<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
+    pub(crate) async fn send_without_response<R: Request>(&mut self, request: &R, version: i16) -> Result<()> {
         self.send(request, version).await?;
         self.waiting.pop_back();
         Ok(())

@@ -77,7 +77,8 @@ impl TakeOver {
             Kind::Ended(_, marker) => marker < end,
             Kind::Plain | Kind::Marker => it.header.end_offset() <= end,
         };
-        // A transaction whose batches only the source has deleted is still open in the copy, and hides what follows.
+        // If only the source has deleted some batches, their transaction may still be open in the copy and hide the
+        // records that follow. Those records therefore do not count as acknowledged.
         if (1..source.offsets.start).contains(&told_end.get()) && history.deleted.asked_end() < source.offsets.start {
             return Ok(());
         }

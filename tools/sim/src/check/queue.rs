@@ -78,8 +78,14 @@ impl Queue {
         self.pass().released.extend(offsets);
     }
 
-    /// A last delivery is alone in its partition, unless it follows nothing but one release. `counts` is by offset.
-    pub(crate) fn check_company(&mut self, counts: &BTreeMap<i64, i16>, delivery_limit: i16) -> Result<()> {
+    /// Checks that a record's last allowed delivery is the only record of its partition in the response. The exception
+    /// is a second delivery after a member has released the record. `counts` maps each delivered offset to its delivery
+    /// count.
+    pub(crate) fn check_last_attempt_is_alone(
+        &mut self,
+        counts: &BTreeMap<i64, i16>,
+        delivery_limit: i16,
+    ) -> Result<()> {
         for (offset, count) in counts.iter().filter(|(_, count)| **count == delivery_limit) {
             let follows_one_release = *count == 2 && self.pass().released.contains(offset);
             ensure!(counts.len() == 1 || follows_one_release, "a last attempt is not alone in {counts:?}");

@@ -15,7 +15,7 @@ use crate::check::Checker;
 use crate::wire::Wire;
 
 const GROUPS: u64 = 8;
-const PIPELINED_MAX: u64 = 6;
+const PIPELINED_COMMITS_MAX: u64 = 6;
 
 /// What a group's offset of partition 0 may be.
 struct Group {
@@ -64,10 +64,12 @@ impl Group {
         Ok(())
     }
 
+    /// Sends several commits and an OffsetFetch without waiting in between, and checks that the fetch returns the last
+    /// commit.
     async fn commit_pipelined(&mut self, client: &Client, wire: &mut Wire) -> Result<()> {
         let first = self.last_sent + 1;
         let exchange = async {
-            for _ in 0..=client.random(PIPELINED_MAX) {
+            for _ in 0..=client.random(PIPELINED_COMMITS_MAX) {
                 self.send_commit(client, wire).await?;
             }
             rpc::send_offset_fetch(wire, &self.name, client.topic.mix.name, &[0]).await?;
@@ -85,7 +87,7 @@ impl Group {
         Ok(())
     }
 
-    /// Returns the offset that it has sent.
+    /// Sends a commit of the group's next offset without waiting for the response, and returns that offset.
     async fn send_commit(&mut self, client: &Client, wire: &mut Wire) -> Result<i64> {
         self.last_sent += 1;
         self.uncertain.insert(self.last_sent);

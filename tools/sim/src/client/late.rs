@@ -1,4 +1,5 @@
-//! Delivers requests late, as the network does with those of a connection that their client has abandoned.
+//! Sends delayed copies of requests. A real broker gets such requests from a connection that its client has already
+//! abandoned.
 
 use std::rc::Rc;
 
@@ -9,12 +10,14 @@ use super::Client;
 use crate::status::Phase;
 use crate::wire::Wire;
 
-/// One in this many requests arrives again.
+/// One in this many answered requests reaches the broker a second time.
 const REPEATED_ONE_IN: u64 = 12;
+/// The longest delay of a late request.
 pub(super) const LATE_MS_MAX: u64 = 400;
 
 impl Client {
-    /// Draws whether a copy of the request that was just answered is still on its way.
+    /// Decides at random whether to send a late copy of the request that was just answered. Copies are sent only while
+    /// faults are injected.
     pub(super) fn draws_late_copy(&self) -> bool {
         self.status.phase() == Phase::Faults && self.random(REPEATED_ONE_IN) == 0
     }

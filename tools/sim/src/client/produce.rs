@@ -151,7 +151,7 @@ impl Producer {
         if self.is_idempotent || self.client.mix.brokers == 1 {
             self.client.check(Checker::OneValue, self.partition, history.on_acknowledged(base_offset, records));
         }
-        if self.is_always_remembered() && self.client.draws_late_copy() {
+        if self.is_known_to_every_leader() && self.client.draws_late_copy() {
             let partition = self.partition;
             let copy = self.request(&self.pending[0], false);
             self.client.send_late(copy, PRODUCE_VERSION, async move |client| client.connect(partition).await);
@@ -161,9 +161,10 @@ impl Producer {
         Ok(())
     }
 
-    /// Whether every leader knows this producer's sequence. One that has forgotten the producer, or has copied a log
-    /// without its batches, rightly stores a late copy again.
-    fn is_always_remembered(&self) -> bool {
+    /// Whether every leader is sure to know this producer's sequence numbers, and so to recognise a late copy of a
+    /// batch. A leader that has forgotten the producer, or has replicated a log without its batches, rightly stores the
+    /// copy again.
+    fn is_known_to_every_leader(&self) -> bool {
         let Client { mix, topic, .. } = &*self.client;
         let removes_batches = mix.may_delete_records() || topic.mix.is_compacted || topic.mix.import.is_some();
         self.is_idempotent && !removes_batches && mix.producer_bytes_max.is_none()
@@ -212,7 +213,7 @@ impl Producer {
         };
         let mut value = vec![b'.'; value_bytes];
         if self.client.mix.has(Feature::Compression) {
-            // A batch of nothing but dots would shrink to a few bytes.
+            // A quarter of the value is random, because a batch of only dots would compress to a few bytes.
             SmallRng::seed_from_u64(self.client.rt.random_u64()).fill(&mut value[..value_bytes / 4]);
         }
         value[..name.len()].copy_from_slice(name.as_bytes());

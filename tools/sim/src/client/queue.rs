@@ -98,7 +98,8 @@ async fn insist<T>(client: &Client, attempt: impl AsyncFn() -> Result<T>) -> T {
     }
 }
 
-/// Joins the group, reads its starts before any fetch, and leaves. `queue-all` then holds the group to them.
+/// Joins the share group, reads its start offset in each partition before any fetch, and leaves. The checker
+/// `queue-all` then requires the group to finish every record from these offsets on.
 async fn assigned_starts(client: &Client, group: &str) -> Result<Vec<i64>> {
     let topic = &client.topic.mix;
     let wire = &mut client.connect_to_coordinator(group).await?;

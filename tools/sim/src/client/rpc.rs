@@ -57,7 +57,8 @@ pub(super) async fn create_topic(
         requests::create_topic(name, partitions, mix.replication_factor(), &configs).with_timeout_ms(TIMEOUT_MS);
     let answer = wire.ask(&request, 4).await?;
     let created = answer.topics.first().context("no topic")?;
-    let (code, message) = (created.error_code, &created.error_message);
+    let code = created.error_code;
+    let message = &created.error_message;
     ensure!([0, TOPIC_ALREADY_EXISTS].contains(&code), "CreateTopics: error {code} {message:?}");
     Ok(())
 }
@@ -72,7 +73,7 @@ pub(crate) fn create_on(
     requests::create_topic_on(name, partitions, replicas, configs).with_timeout_ms(TIMEOUT_MS)
 }
 
-/// Marks a request as one about a deleted topic.
+/// The tagged field with which Chronik's extensions mark a request as being about a deleted topic.
 pub(crate) const DELETED_TAG: i32 = 17_250;
 
 /// The request that brings back the deleted topic `id` under `name`.

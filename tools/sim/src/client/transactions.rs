@@ -45,7 +45,7 @@ enum Plan {
     Commit,
     /// Commit at about the time of the timeout.
     CommitLate,
-    /// Commit, and then act as if the answer had been lost.
+    /// Commit, and then send EndTxn again, as a producer does that has lost the response.
     CommitAndDoubt,
     Abort,
     /// Abort while a batch is still on its way.
@@ -166,7 +166,7 @@ impl Application {
                 self.client.pause(60).await;
                 return self.commit(producer, number).await;
             }
-            Plan::CommitAndDoubt => self.commit_and_doubt(producer, number).await?,
+            Plan::CommitAndDoubt => self.commit_and_end_again(producer, number).await?,
             Plan::Abort | Plan::AbortEarly => self.end(producer, number, Outcome::Abort).await?,
             Plan::Vanish => {
                 self.producer = None;
@@ -258,19 +258,21 @@ impl Application {
         }
     }
 
-    /// Commits, lets late requests arrive, and then commits again or aborts. The outcome must stand.
-    async fn commit_and_doubt(&mut self, producer: Producer, number: Number) -> Result<()> {
+    /// Commits, lets late requests arrive, and then sends a second EndTxn that commits or aborts. The coordinator must
+    /// not report the committed transaction as aborted.
+    async fn commit_and_end_again(&mut self, producer: Producer, number: Number) -> Result<()> {
         if !self.calls.is_v2 {
             self.calls.add_unknown_partition_late(producer);
         }
         self.end(producer, number, Outcome::Commit).await?;
-        // In version 1, a late add that succeeds begins another transaction, and the answer would be about that one.
+        // In version 1 of the transaction protocol, a late request that adds a partition or a group begins another
+        // transaction. The second EndTxn would then end that one, so it is not sent.
         if !self.calls.is_v2 && self.calls.link.has_strays {
             return Ok(());
         }
         self.client.pause(LATE_MS_MAX).await;
         let asked = if self.client.random(2) == 0 { Outcome::Commit } else { Outcome::Abort };
-        if self.calls.is_called_aborted(producer, asked).await? {
+        if self.calls.end_again_reports_abort(producer, asked).await? {
             let topic = &self.client.topic;
             let witness = format_args!("a further {asked:?} of its producer");
             self.client.status.note(topic.ledger.borrow_mut().on_outcome(topic, number, Outcome::Abort, witness));

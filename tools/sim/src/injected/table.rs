@@ -39,7 +39,7 @@ bugs! {
         Aim { features: &[], strikes: &[Kill], tune: with_little_memory_for_fetches },
         [Progress];
     "keep-drive-budget": broker.keep_drive_budget,
-        Aim { features: &[TinySegments], strikes: &[Kill], tune: with_long_lives },
+        Aim { features: &[TinySegments], strikes: &[Kill], tune: with_rare_faults },
         [DriveBudget];
     "reconnect-escapes-quota": broker.reconnect_escapes_quota,
         Aim { features: &[Tenant], strikes: &[Kill], tune: with_time_to_recover },

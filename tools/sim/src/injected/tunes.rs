@@ -169,8 +169,8 @@ pub(super) fn with_time_to_recover(mix: &mut Mix) {
     mix.records.set("segment.ms", &[i64::MAX]);
 }
 
-/// For leaks, which a restart repairs.
-pub(super) fn with_long_lives(mix: &mut Mix) {
+/// Makes faults rare, so that brokers run for long. This exposes leaks, which every restart would undo.
+pub(super) fn with_rare_faults(mix: &mut Mix) {
     mix.strike_pause_ms = mix.faults_ms / 2;
 }
 
@@ -405,7 +405,9 @@ pub(super) fn queueing(mix: &mut Mix) {
 
 pub(super) fn queueing_large_batches(mix: &mut Mix) {
     queueing(mix);
-    (mix.faults_ms, mix.records.sizes, mix.queue.is_slow) = (3_000, Sizes::Mixed, true);
+    mix.faults_ms = 3_000;
+    mix.records.sizes = Sizes::Mixed;
+    mix.queue.is_slow = true;
 }
 
 pub(super) fn queueing_from_the_end(mix: &mut Mix) {

@@ -1,4 +1,4 @@
-//! Prints a mix, for the report of a run.
+//! Prints the features, settings and faults that were drawn for a run (its `Mix`), for the run's report.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use storage::disk::SimDiskOptions;
 use super::{Feature, Mix, OTHER_SETTINGS};
 use crate::world::MS;
 
-/// Several lines, each indented.
+/// Writes the mix as several indented lines.
 impl fmt::Display for Mix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Mix { brokers, shards, min_insync_replicas, strikes, faults_ms, strike_pause_ms, down_ms_max, .. } = self;

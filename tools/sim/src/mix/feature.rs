@@ -79,14 +79,14 @@ pub(crate) enum Feature {
     Import,
     /// A share group works on one of the topics.
     Queues,
-    /// Producers compress their batches, and the plain topic may have a codec of its own.
+    /// Producers compress their batches, and the topic of ordinary records may have a `compression.type` of its own.
     Compression,
 }
 
 /// These draw from the operator's dice.
 const OF_OPERATOR: [Feature; 2] = [Feature::OtherSettings, Feature::CarelessOperator];
-/// These draw from the dice of queues.
-const OF_QUEUES: [Feature; 2] = [Feature::Queues, Feature::Compression];
+/// The features that are switched on by the random generator of share groups, and not by the main one.
+const DRAWN_WITH_QUEUE_DICE: [Feature; 2] = [Feature::Queues, Feature::Compression];
 
 /// The features with which a broker loses records that it has flushed.
 pub(super) const LOSSES: [Feature; 3] = [Feature::Restore, Feature::LostDirectory, Feature::LostDisk];
@@ -120,7 +120,7 @@ pub(super) fn draw_features(
         true => operator_dice.random_bool(feature.share()),
         false if *feature == Feature::Tiering => tiering_dice.random_bool(feature.share()),
         false if *feature == Feature::Import => import_dice.random_bool(feature.share()),
-        false if OF_QUEUES.contains(feature) => queue_dice.random_bool(feature.share()),
+        false if DRAWN_WITH_QUEUE_DICE.contains(feature) => queue_dice.random_bool(feature.share()),
         false => dice.random_bool(feature.share()),
     };
     let mut features: BTreeSet<Feature> = all.filter(is_drawn).collect();

@@ -18,7 +18,7 @@ pub(crate) struct QueueMix {
     pub is_reset: bool,
     /// Whether many slow members take one record at a time. A replaced leader then still has some to deliver.
     pub is_slow: bool,
-    /// Whether the group is created during the faults, and begins at the end of the topic.
+    /// Whether the share group is created while faults are injected, and begins at the topic's latest offset.
     pub begins_at_end: bool,
 }
 

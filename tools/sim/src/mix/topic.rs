@@ -83,7 +83,7 @@ impl TopicMix {
             deleted_at_once_max: i64::MAX,
             configs: BTreeMap::new(),
         };
-        // A leader cuts only large batches for share consumers.
+        // The topic gets some large batches, because a leader cuts only those into parts for share consumers.
         if features.contains(&Feature::Queues) && features.contains(&Feature::Compression) {
             topic.sizes = Sizes::Mixed;
         }

@@ -5,16 +5,16 @@ use rand::Rng;
 use super::{Mend, Nemesis};
 use crate::world::{Crash, MS, MachineId, SECOND, World};
 
-const POLL_NS: u64 = MS;
-/// A real process ends itself if its stop takes this long.
+const POLL_INTERVAL_NS: u64 = MS;
+/// The longest that a clean shutdown may take. A real broker ends its own process after this time.
 const STOP_NS_MAX: u64 = 10 * SECOND;
 
 /// A broker that was told to stop.
 #[derive(Clone, Copy)]
-pub(super) struct Stopping {
+pub(super) struct StoppingBroker {
     pub(super) victim: MachineId,
     pub(super) next_poll_ns: u64,
-    /// When it crashes unless it has stopped.
+    /// The time at which the broker is crashed if it has not finished its shutdown.
     crash_ns: u64,
 }
 
@@ -25,28 +25,29 @@ impl Nemesis {
         }
         world.log("nemesis", format_args!("stops {}", world.name(victim)));
         self.running[&victim].begin_stop();
-        let crash_ns = world.now_ns() + if world.chance(3) { short_time_ns(world) } else { STOP_NS_MAX };
-        self.stopping = Some(Stopping { victim, next_poll_ns: world.now_ns() + POLL_NS, crash_ns });
+        let crash_ns = world.now_ns() + if world.chance(3) { random_crash_delay_ns(world) } else { STOP_NS_MAX };
+        self.stopping = Some(StoppingBroker { victim, next_poll_ns: world.now_ns() + POLL_INTERVAL_NS, crash_ns });
     }
 
     pub(super) fn continue_restart(&mut self, world: &mut World) {
         let Some(stopping) = self.stopping.take().filter(|it| world.is_up(it.victim)) else { return };
         let victim = stopping.victim;
         if !self.running[&victim].has_stopped() && world.now_ns() < stopping.crash_ns {
-            self.stopping = Some(Stopping { next_poll_ns: world.now_ns() + POLL_NS, ..stopping });
+            self.stopping = Some(StoppingBroker { next_poll_ns: world.now_ns() + POLL_INTERVAL_NS, ..stopping });
             return;
         }
         let crash = if world.chance(3) { Crash::Power } else { Crash::Kill };
         world.crash(victim, crash);
         let start_ns = self.plan_restart(world, victim);
         if world.chance(2) {
-            self.mends.push((start_ns + short_time_ns(world), Mend::PowerCycle(victim)));
+            self.mends.push((start_ns + random_crash_delay_ns(world), Mend::PowerCycle(victim)));
         }
     }
 }
 
-/// Up to two seconds. Each order of magnitude is equally likely, because the disks' speeds differ as much.
-fn short_time_ns(world: &mut World) -> u64 {
+/// Draws a delay from 1 ms to about two seconds. Each order of magnitude is equally likely, because the simulated
+/// disks' speeds differ as widely.
+fn random_crash_delay_ns(world: &mut World) -> u64 {
     let scale_ns = MS << world.dice.random_range(0..=10_u32);
     world.dice.random_range(scale_ns..2 * scale_ns)
 }

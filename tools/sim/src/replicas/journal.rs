@@ -80,6 +80,7 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> u64 {
     bytes[at..at + N].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
+/// Returns the secret in an entry's header, formatted as it stands at the end of the journal file's name.
 fn secret_of(entry: &[u8]) -> String {
     format!("-{:016x}", number::<8>(entry, 8))
 }

@@ -44,7 +44,7 @@ impl Cluster {
         self.alter((GROUP_RESOURCE, GROUP), configs);
     }
 
-    /// Also waits until every broker has the configs.
+    /// Sets configs of the share group, and waits until every broker has them.
     pub(crate) fn configure_group(&mut self, configs: &[(&str, &str)]) {
         self.alter_group(configs);
         let version = self.image().version();
@@ -89,6 +89,7 @@ impl Cluster {
         self.batching_worker(broker, partition, 1)
     }
 
+    /// Connects a share consumer whose fetches wait for at least `bytes_min` bytes.
     pub(crate) fn batching_worker(&mut self, broker: i32, partition: i32, bytes_min: i32) -> Worker {
         let session = Session {
             wire: self.run(async move |console| console.connect(broker).await).expect("the broker listens"),

@@ -17,7 +17,7 @@ use crate::script::{Cluster, TOPIC};
 use crate::world::SECOND;
 
 const GROUP: &str = "readers";
-const COUNT: i64 = 200;
+const PIPELINED_REQUESTS: i64 = 200;
 
 fn with_a_coordinator() -> Cluster {
     let mut cluster = Cluster::ready(1, &[2]);
@@ -30,6 +30,7 @@ fn with_a_coordinator() -> Cluster {
     cluster
 }
 
+/// Runs `work` on a slowed disk, and asserts that all its requests together take at most ten flush cycles.
 #[track_caller]
 fn assert_shares_flushes(cluster: &mut Cluster, work: impl AsyncFnOnce(Console) -> Result<()> + 'static) {
     let metrics = cluster.metrics(1).expect("it runs");
@@ -43,19 +44,19 @@ fn assert_shares_flushes(cluster: &mut Cluster, work: impl AsyncFnOnce(Console) 
 
 async fn commit_between_heartbeats(console: Console) -> Result<()> {
     let mut wire = console.connect(1).await?;
-    for offset in 1..=COUNT {
+    for offset in 1..=PIPELINED_REQUESTS {
         wire.send(&requests::commit_offsets(GROUP, TOPIC, [(0, offset)]), OFFSET_COMMIT_VERSION).await?;
         wire.send(&requests::heartbeat(GROUP, "", 0), 4).await?;
     }
     rpc::send_offset_fetch(&mut wire, GROUP, TOPIC, &[0]).await?;
-    // The fetch must not see this commit.
+    // The OffsetFetch that was sent before this commit must not see it.
     wire.send(&requests::commit_offsets(GROUP, TOPIC, [(0, 0)]), OFFSET_COMMIT_VERSION).await?;
-    for _ in 1..=COUNT {
+    for _ in 1..=PIPELINED_REQUESTS {
         let answer = wire.receive::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION).await?;
         assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         wire.receive::<HeartbeatRequest>(4).await?;
     }
-    assert_eq!(rpc::receive_committed(&mut wire).await?, [(0, COUNT)]);
+    assert_eq!(rpc::receive_committed(&mut wire).await?, [(0, PIPELINED_REQUESTS)]);
     wire.receive::<OffsetCommitRequest>(OFFSET_COMMIT_VERSION).await.map(drop)
 }
 
@@ -96,12 +97,12 @@ fn commits_in_a_transaction_share_flushes() {
     let (producer, _) = init_producer(&mut cluster, "id", 60_000);
     assert_shares_flushes(&mut cluster, async move |console| {
         let mut wire = console.connect(1).await?;
-        for offset in 1..=COUNT {
+        for offset in 1..=PIPELINED_REQUESTS {
             let request = requests::txn_offset_commit("id", producer.id.0, producer.epoch, GROUP, TOPIC, 0, offset);
             wire.send(&request, 5).await?;
         }
         wire.send(&requests::end_txn("id", producer.id.0, producer.epoch, true), 5).await?;
-        for _ in 1..=COUNT {
+        for _ in 1..=PIPELINED_REQUESTS {
             assert_eq!(wire.receive::<TxnOffsetCommitRequest>(5).await?.topics[0].partitions[0].error_code, 0);
         }
         assert_eq!(wire.receive::<EndTxnRequest>(5).await?.error_code, 0);
@@ -109,7 +110,7 @@ fn commits_in_a_transaction_share_flushes() {
     });
     cluster.until("the last offset counts", |it| {
         let fetched = it.run(async |console| rpc::committed(&mut console.connect(1).await?, GROUP, TOPIC, &[0]).await);
-        fetched.is_ok_and(|offsets| offsets == [(0, COUNT)])
+        fetched.is_ok_and(|offsets| offsets == [(0, PIPELINED_REQUESTS)])
     });
 }
 
@@ -117,13 +118,16 @@ fn commits_in_a_transaction_share_flushes() {
 fn acknowledgements_of_shared_records_share_flushes() {
     let mut cluster = with_a_coordinator();
     cluster.configure_group(&[("share.auto.offset.reset", "earliest")]);
-    cluster.produce_batch(1, 0, COUNT as usize);
+    cluster.produce_batch(1, 0, PIPELINED_REQUESTS as usize);
     cluster.join(0);
     let worker = cluster.worker(1, 0);
-    assert_eq!(cluster.take(&worker, COUNT as i32).map(|taken| taken.len()), Ok(COUNT as usize));
+    assert_eq!(
+        cluster.take(&worker, PIPELINED_REQUESTS as i32).map(|taken| taken.len()),
+        Ok(PIPELINED_REQUESTS as usize)
+    );
     let mut session = worker.session.take().expect("it is idle");
     assert_shares_flushes(&mut cluster, async move |_| {
-        for (offset, session_epoch) in (0..COUNT).zip(session.session_epoch..) {
+        for (offset, session_epoch) in (0..PIPELINED_REQUESTS).zip(session.session_epoch..) {
             let batch = AcknowledgementBatch::default().with_first_offset(offset).with_last_offset(offset);
             let batches = vec![batch.with_acknowledge_types(vec![Ack::Accept as i8])];
             let partition = AcknowledgePartition::default().with_acknowledgement_batches(batches);
@@ -132,11 +136,11 @@ fn acknowledgements_of_shared_records_share_flushes() {
                 requests::share_acknowledge(&session.group, &session.member, session_epoch).with_topics(vec![topic]);
             session.wire.send(&request, 2).await?;
         }
-        for _ in 0..COUNT {
+        for _ in 0..PIPELINED_REQUESTS {
             let answer = session.wire.receive::<ShareAcknowledgeRequest>(2).await?;
             assert_eq!(answer.responses[0].partitions[0].error_code, 0);
         }
         Ok(())
     });
-    assert_eq!(cluster.progress(0), Ok((COUNT, 0)));
+    assert_eq!(cluster.progress(0), Ok((PIPELINED_REQUESTS, 0)));
 }

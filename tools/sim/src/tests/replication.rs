@@ -335,7 +335,8 @@ fn a_follower_ignores_an_answer_from_an_earlier_leader_epoch() {
     assert_eq!(errors, Some("chronik_replication_errors_total 0"));
 }
 
-/// Otherwise the producer would lose every record until it next reads the metadata, which may take five minutes.
+/// With acks=0, a closed connection is the producer's only sign of a new leader. Without it, the producer would lose
+/// every record until it next reads the metadata, which may take five minutes.
 #[test]
 fn a_former_leader_closes_the_connection_of_a_producer_without_acks() {
     let mut cluster = Cluster::ready(1, &[2, 2, 2]);
@@ -344,7 +345,7 @@ fn a_former_leader_closes_the_connection_of_a_producer_without_acks() {
         cluster.run(async |console| {
             let mut wire = console.connect(1).await.expect("it listens");
             let batch = BatchBuilder::new(0).with(NewRecord::value(b"record")).build();
-            wire.tell(&rpc::produce(TOPIC, 0, batch, 0), PRODUCE_VERSION).await.expect("it is open");
+            wire.send_without_response(&rpc::produce(TOPIC, 0, batch, 0), PRODUCE_VERSION).await.expect("it is open");
             wire.ask(&ApiVersionsRequest::default(), 0).await.is_ok()
         })
     };

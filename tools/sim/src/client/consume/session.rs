@@ -1,8 +1,9 @@
 //! A consumer reads all partitions of one leader together, in a fetch session (KIP-227) or with full fetches.
 //!
-//! The checker `reader-ends` gets two more rules. A response without any records means that no partition of the session
-//! has unread ones. A fetch outside the session now and then finds out what the session should know. And a fetch that
-//! waits must not miss a change: it is answered once a second connection gets new records from the same broker.
+//! This module checks two rules for the checker `reader-ends`. First, a response without records means that no
+//! partition of the session has unread records; an occasional fetch outside the session finds out whether there are
+//! some. Second, a waiting fetch must be answered once a second connection, the witness, gets new records from the same
+//! broker.
 
 use std::time::Duration;
 
@@ -20,21 +21,23 @@ use crate::wire::Wire;
 
 /// The session ends after this many fetches that have left nothing to read.
 const FETCHES_AT_END: u32 = 6;
-/// No fetch ends because this has passed.
+/// A `max_wait_ms` so long that only a change on the broker, and never the timeout, ends a fetch.
 const ENDLESS_WAIT: Duration = Duration::from_secs(200);
-const WITNESS_PAUSE: Duration = Duration::from_millis(250);
-/// A response may be delayed on its way, but not while the witness gets this many.
-const SIGHTINGS_MAX: u32 = 16;
-/// The witness gives up after this many fetches without records.
-const MISSES_MAX: u32 = 3;
+const WITNESS_FETCH_INTERVAL: Duration = Duration::from_millis(250);
+/// A waiting fetch counts as stuck once the witness connection has got records in this many responses. Network delays
+/// do not last that long.
+const WITNESS_HITS_MAX: u32 = 16;
+/// The check of a waiting fetch is abandoned after the witness connection has got this many responses without records.
+const WITNESS_MISSES_MAX: u32 = 3;
 
 struct Session<'a, 'b> {
     client: &'a Client,
     wire: Wire,
-    /// Another connection to the same process.
+    /// A second connection to the same broker process. Its fetches show whether there are records for a fetch that
+    /// waits on `wire`.
     witness: Wire,
     id: i32,
-    /// -1 for full fetches.
+    /// The session epoch of the next fetch, or -1 if the consumer sends full fetches without a session.
     epoch: i32,
     members: Vec<Member<'a, 'b>>,
 }
@@ -44,7 +47,7 @@ struct Member<'a, 'b> {
     offsets: FetchedOffsets,
     /// What the broker remembers; `None`: the partition is not in the session.
     sent: Option<FetchPartition>,
-    /// The highest end of what may be read that the broker has returned on either connection.
+    /// The highest end offset of the partition's readable records that the broker has reported on either connection.
     end: i64,
 }
 
@@ -67,9 +70,9 @@ pub(super) async fn read_together(client: &Client, reads: &mut [Read<'_>]) -> Re
         session.fetch().await?;
         fetches_left -= u32::from(session.members.iter().all(|it| it.read.due >= it.end));
     }
-    // A quota may hold a response back.
+    // The check of a waiting fetch is skipped in runs with quotas, because a quota may rightly delay the response.
     if client.status.is_busy() && !client.mix.has(Feature::Tenant) {
-        session.await_change().await?;
+        session.await_new_records().await?;
     }
     Ok(())
 }
@@ -114,22 +117,23 @@ impl Session<'_, '_> {
             .with_max_bytes(pick([2_000, 20_000, 200_000]))
     }
 
-    /// Sends a fetch that only a change can end.
-    async fn await_change(&mut self) -> Result<FetchResponse> {
+    /// Sends a fetch that waits without end, and reports a breach if it stays unanswered while the witness connection
+    /// gets new records.
+    async fn await_new_records(&mut self) -> Result<FetchResponse> {
         let waiting = self.next_request().with_min_bytes(1).with_max_wait_ms(ENDLESS_WAIT.as_millis() as i32);
-        let hurried = self.request(self.members.iter().filter_map(|member| member.sent.clone()).collect());
+        let witness_request = self.request(self.members.iter().filter_map(|member| member.sent.clone()).collect());
         let witnessed = async {
-            let mut sightings = 0;
+            let mut hits = 0;
             let mut misses = 0;
-            while sightings < SIGHTINGS_MAX {
-                self.client.rt.sleep(WITNESS_PAUSE).await;
-                let topics = self.witness.ask(&hurried, FETCH_VERSION).await?.responses;
+            while hits < WITNESS_HITS_MAX {
+                self.client.rt.sleep(WITNESS_FETCH_INTERVAL).await;
+                let topics = self.witness.ask(&witness_request, FETCH_VERSION).await?.responses;
                 let mut records = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|part| &part.records);
                 match records.any(|records| !records.is_empty()) {
-                    true => sightings += 1,
+                    true => hits += 1,
                     false => misses += 1,
                 }
-                ensure!(misses < MISSES_MAX, "nothing has changed");
+                ensure!(misses < WITNESS_MISSES_MAX, "nothing has changed");
             }
             let breach = anyhow!("a fetch still waits, though its broker serves new records");
             self.client.check(Checker::ReaderEnds, self.members[0].read.partition, Err(breach));
@@ -140,13 +144,15 @@ impl Session<'_, '_> {
     }
 
     async fn fetch(&mut self) -> Result<()> {
-        let (client, request) = (self.client, self.next_request());
+        let client = self.client;
+        let request = self.next_request();
         let deleted_ends: Vec<i64> = self.members.iter().map(|it| client.deleted_end(it.read.partition)).collect();
         let answer = self.wire.ask(&request, FETCH_VERSION).await?;
         ensure!(answer.error_code == 0, "error {}", answer.error_code);
         if self.epoch >= 0 {
             ensure!(answer.session_id != 0, "no session");
-            (self.id, self.epoch) = (answer.session_id, self.epoch + 1);
+            self.id = answer.session_id;
+            self.epoch += 1;
         }
         let parts: Vec<PartitionData> = answer.responses.into_iter().flat_map(|topic| topic.partitions).collect();
         let is_empty =
@@ -168,7 +174,7 @@ impl Session<'_, '_> {
             };
             let member = &mut self.members[index];
             member.end = member.end.max(end_of(client, &part));
-            // A full response also lists the partitions for which it has no room.
+            // The response to a full fetch also lists, without records, the partitions whose records did not fit.
             if self.epoch < 0 && is_empty(&part) && member.read.due < member.end {
                 continue;
             }

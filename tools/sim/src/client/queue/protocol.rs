@@ -50,9 +50,9 @@ pub(crate) struct Session {
     pub member: StrBytes,
     pub topic_id: TopicId,
     pub partitions: Vec<i32>,
-    /// What each fetch waits for.
+    /// The `min_bytes` of each ShareFetch request.
     pub bytes_min: i32,
-    /// That of the next request.
+    /// The share session epoch of the next request.
     pub session_epoch: i32,
 }
 

@@ -185,8 +185,8 @@ impl Work<'_> {
         let (leadership, held_until_ns) = ((client.leader_epoch(partition), self.leader_started_ns), fetched_ns.start);
         client.log(format_args!("{partition}: gets {counts:?} in {leadership:?}"));
         let limit = client.mix.queue.delivery_limit;
-        let company = client.topic.history(partition).borrow_mut().queue.check_company(&counts, limit);
-        client.check(Checker::DeliveryCount, partition, company);
+        let verdict = client.topic.history(partition).borrow_mut().queue.check_last_attempt_is_alone(&counts, limit);
+        client.check(Checker::DeliveryCount, partition, verdict);
         for (offset, count) in acquired(part) {
             let new =
                 Delivery { leadership, count, fetched_ns: fetched_ns.clone(), held_until_ns, verdict: Verdict::None };

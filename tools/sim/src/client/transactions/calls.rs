@@ -56,8 +56,9 @@ impl Calls {
         )
     }
 
+    /// Sends a delayed AddPartitionsToTxn for a partition that does not exist, which the coordinator must refuse.
     pub(super) fn add_unknown_partition_late(&self, producer: Producer) {
-        self.link.send_late_in_vain(Peer::Coordinator, self.add_request(producer, i32::MAX), 3);
+        self.link.send_late_expecting_refusal(Peer::Coordinator, self.add_request(producer, i32::MAX), 3);
     }
 
     pub(super) async fn add_partition(&mut self, producer: Producer, partition: i32) -> Result<()> {
@@ -135,8 +136,9 @@ impl Calls {
         requests::end_txn(self.link.transactional_id, producer.id.0, producer.epoch, outcome == Outcome::Commit)
     }
 
-    /// Ends a transaction once more. Returns whether the answer says that the transaction was aborted.
-    pub(super) async fn is_called_aborted(&mut self, producer: Producer, asked: Outcome) -> Result<bool> {
+    /// Sends EndTxn for a transaction that has already ended. Returns whether the response implies that the transaction
+    /// was aborted.
+    pub(super) async fn end_again_reports_abort(&mut self, producer: Producer, asked: Outcome) -> Result<bool> {
         let request = self.end_request(producer, asked);
         let code = self.link.ask_again(Peer::Coordinator, &request, self.version(3, 5)).await?.error_code;
         Ok(match asked {

@@ -122,7 +122,8 @@ impl Link {
         self.client.status.note(Checker::NoFatalError.of(&subject, no_fatal_error::check(error.code(), true)));
     }
 
-    /// Asks once, on the connection of the peer's last answer. Another might lead to a coordinator that was replaced.
+    /// Sends a request without retries, on the connection that the peer last answered on. A new connection might lead
+    /// to a coordinator that has been replaced.
     pub(super) async fn ask_again<R: Request>(&mut self, peer: Peer, request: &R, version: i16) -> Result<R::Response> {
         let answer = self.wires.get_mut(&peer).context("no connection")?.ask(request, version).await;
         if answer.is_err() {
@@ -134,11 +135,12 @@ impl Link {
 
     pub(super) fn send_late<R: Request + 'static>(&mut self, peer: Peer, request: R, version: i16) {
         self.has_strays = true;
-        self.send_late_in_vain(peer, request, version);
+        self.send_late_expecting_refusal(peer, request, version);
     }
 
-    /// For a request that the broker must refuse, so that the producer need not guard against it.
-    pub(super) fn send_late_in_vain<R: Request + 'static>(&self, peer: Peer, request: R, version: i16) {
+    /// Sends a delayed request that the broker must refuse. Such a request cannot change a transaction, so `has_strays`
+    /// is not set.
+    pub(super) fn send_late_expecting_refusal<R: Request + 'static>(&self, peer: Peer, request: R, version: i16) {
         let transactional_id = self.transactional_id;
         self.client.send_late(request, version, async move |client| connect(client, transactional_id, peer).await);
     }

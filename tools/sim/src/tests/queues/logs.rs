@@ -116,7 +116,7 @@ fn reads_of_a_damaged_segment_count_no_delivery() {
     cluster.until_ready(&[1]);
     cluster.elect(0, 1);
     join_at_earliest(&mut cluster);
-    // The fetch finds the damage in its second read. The leadership then moves away until the log is repaired.
+    // The fetch finds the damaged batch in its second read. Another broker then leads until the log is repaired.
     let worker = cluster.worker(1, 0);
     assert_eq!(cluster.take(&worker, 10), Ok(nth(1, [0])));
     cluster.until_led(2, 0);

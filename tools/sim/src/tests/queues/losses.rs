@@ -81,7 +81,8 @@ fn a_reset_in_a_leader_epoch_without_records_outlasts_a_clean_election() {
     assert_eq!(cluster.drain(leader, 0), nth(1, 7..10));
 }
 
-/// After a restore, too, the metadata no longer vouches for that leader epoch.
+/// The test uses an unclean election, but a restore from a backup has the same effect: the metadata no longer vouches
+/// for the leader epoch in which the group was reset.
 #[test]
 fn a_reset_in_a_leader_epoch_without_records_outlasts_an_unclean_election() {
     for reaches_leader in [true, false] {

@@ -1,4 +1,4 @@
-//! Where a share group begins, and what its start outlasts.
+//! Tests of the offset at which a share group begins, and of that offset surviving failures.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::script::Cluster;
 use crate::tests::transactions::init_producer;
 use crate::world::Crash;
 
-/// The member leaves before its first fetch, so the start is still undecided.
+/// Makes the member leave, sets `share.auto.offset.reset` to `first_offset`, and joins again. The member has not
+/// fetched yet, so the group's start offset is still undecided when it leaves.
 fn rejoin_with(cluster: &mut Cluster, first_offset: &str) {
     let coordinator = cluster.coordinator();
     cluster.heartbeat(coordinator, LAST_EPOCH);

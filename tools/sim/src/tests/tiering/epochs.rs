@@ -13,7 +13,8 @@ fn end_of(cluster: &mut Cluster, broker: i32, epoch: i32) -> Result<(i32, i64), 
     if end.error_code == 0 { Ok((end.leader_epoch, end.end_offset)) } else { Err(end.error_code) }
 }
 
-/// Where a consumer is told that its log has diverged; `None` if it gets records instead.
+/// Fetches from `offset` with `last_epoch` as the last fetched epoch. Returns the diverging epoch and its end offset
+/// from the response, or `None` if the response has records.
 fn divergence(cluster: &mut Cluster, broker: i32, last_epoch: i32, offset: i64) -> Result<Option<(i32, i64)>, i16> {
     let mut request = requests::fetch(TOPIC, 0, offset, 1 << 20).with_min_bytes(1).with_max_wait_ms(10_000);
     request.topics[0].partitions[0].last_fetched_epoch = last_epoch;
@@ -27,7 +28,8 @@ fn divergence(cluster: &mut Cluster, broker: i32, last_epoch: i32, offset: i64) 
     }
 }
 
-/// Broker 1 has 16 records on its disk. Also returns their latest leader epoch.
+/// Returns a cluster whose broker 1 has 16 records of several leader epochs on its disk, and the latest of these
+/// epochs.
 fn with_several_epochs() -> (Cluster, i32) {
     let mut cluster = Cluster::tiered(3, 1, &[1], &[("local.retention.bytes", "-2")]);
     // The first leader epoch ends within a block, and the third has no records.
