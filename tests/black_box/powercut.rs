@@ -24,11 +24,13 @@ use mark::Marker;
 
 const TOPIC: &str = "powercut";
 const PARTITIONS: usize = 3;
-/// The records of this topic stay in the journal for long. Its partitions follow the others in the ledger.
+/// A topic that is rarely written, so that its records stay in the journal for long. In the ledger, its partitions
+/// follow those of [`TOPIC`].
 const QUIET_TOPIC: &str = "quiet";
 const QUIET_PARTITIONS: usize = 8;
 const QUIET_PAUSE: Duration = Duration::from_millis(4_500);
-/// The mark before and after a restart, which draws cuts to that part of the log.
+/// The mark that is put into the log of disk writes before and after a restart. Simulated power cuts favour the writes
+/// between these marks.
 const RESTART_MARK: &str = "restart";
 
 /// The name of the dm-log-writes device, which logs all writes to the disk.

@@ -93,7 +93,8 @@ fn after_the_rehearsal_of_a_backup_a_restore_asks_for_the_writer_and_never_mixes
             let before = store.objects();
             let response = broker.connect().produce("orders", partition, -1, batch(&[&[*mark; 3000]]));
             assert_eq!(response.error_code, 0);
-            // A copy also writes heads for the partitions that it adopts.
+            // The test waits for the `.head` object of this very segment, because a copy of a cluster also writes heads
+            // for the partitions that it adopts.
             let parts = [format!("/{partition}/"), format!(".{}-", response.base_offset), ".head".to_owned()];
             let is_its_head = |key: &String| parts.iter().all(|part| key.contains(part)) && !before.contains_key(key);
             eventually(LIMIT, "a segment is uploaded", || {

@@ -37,14 +37,14 @@ impl Connection {
 
 pub(crate) struct Producer {
     connection: Connection,
-    /// Every batch is this one, with one record.
+    /// The batch that the producer sends every time. It has one record.
     batch: Bytes,
     end_offsets: BTreeMap<i32, i64>,
     sent_batches: usize,
 }
 
 impl Producer {
-    /// Creates the topic.
+    /// Connects to the first broker, and creates the topic.
     pub(crate) async fn open(cluster: &Cluster, partitions: i32, replicas: i16) -> Producer {
         let mut connection = Connection::open(cluster).await;
         assert_eq!(connection.ask(&create_topic(TOPIC, partitions, replicas, &[]), 7).await.topics[0].error_code, 0);
@@ -55,7 +55,8 @@ impl Producer {
         Producer { connection, batch, end_offsets, sent_batches: 0 }
     }
 
-    /// Sends one request, with a batch for each of the next partitions in turn.
+    /// Sends one produce request with a batch for each of `batches` partitions. Successive requests go round the
+    /// partitions.
     pub(crate) async fn produce(&mut self, batches: usize) {
         let indexes = self.end_offsets.keys().cycle().skip(self.sent_batches % self.end_offsets.len());
         let request = requests::produce_to_partitions(TOPIC, indexes.take(batches).copied(), -1, &self.batch)
@@ -69,10 +70,11 @@ impl Producer {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Fetching {
-    /// Java's consumer has a session. Those of librdkafka and sarama name all their partitions in each request.
+pub(crate) struct FetchSettings {
+    /// Whether the consumer uses a fetch session, as Java's does. The consumers of librdkafka and sarama have none, and
+    /// name all their partitions in each request.
     pub(crate) has_session: bool,
-    /// `fetch.min.bytes`, in batches.
+    /// The number of batches for which a fetch waits. The consumer derives `fetch.min.bytes` from it.
     pub(crate) batches_min: usize,
 }
 
@@ -82,24 +84,24 @@ pub(crate) struct Consumer {
     request: FetchRequest,
     batch_bytes: usize,
     offsets: BTreeMap<i32, i64>,
-    /// The partitions whose offsets the broker's session does not know.
+    /// The partitions whose fetch offsets the last response has advanced. A fetch in a session names only these.
     advanced: Vec<i32>,
 }
 
 impl Consumer {
-    /// Returns after an empty fetch from the ends of the producer's partitions.
-    pub(crate) async fn open(cluster: &Cluster, producer: &Producer, fetching: Fetching) -> Consumer {
+    /// Connects a consumer at the ends of the producer's partitions, and makes a first fetch, which returns no records.
+    pub(crate) async fn open(cluster: &Cluster, producer: &Producer, fetch_settings: FetchSettings) -> Consumer {
         let batch_bytes = producer.batch.len();
         let request = FetchRequest::default()
             .with_max_wait_ms(500)
-            .with_min_bytes(((fetching.batches_min - 1) * batch_bytes + 1) as i32)
+            .with_min_bytes(((fetch_settings.batches_min - 1) * batch_bytes + 1) as i32)
             .with_max_bytes(50 << 20)
-            .with_session_epoch(if fetching.has_session { 0 } else { -1 });
+            .with_session_epoch(if fetch_settings.has_session { 0 } else { -1 });
         let connection = Connection::open(cluster).await;
         let offsets = producer.end_offsets.clone();
         let mut consumer = Consumer { connection, request, batch_bytes, offsets, advanced: Vec::new() };
         assert_eq!(consumer.fetch().await, 0);
-        assert_eq!(consumer.request.session_id != 0, fetching.has_session);
+        assert_eq!(consumer.request.session_id != 0, fetch_settings.has_session);
         consumer
     }
 
@@ -109,7 +111,7 @@ impl Consumer {
         }
     }
 
-    /// Returns the number of batches in the response.
+    /// Makes one fetch, and returns the number of batches in the response.
     async fn fetch(&mut self) -> usize {
         let advanced = std::mem::take(&mut self.advanced);
         let named = self.offsets.iter().filter(|(index, _)| self.request.session_id == 0 || advanced.contains(index));

@@ -22,16 +22,17 @@ use storage::disk::{Disk, SimDisk, SimDiskOptions};
 
 pub(crate) const SHARDS: usize = 16;
 const SEED: u64 = 1;
-/// A test that needs more virtual time hangs.
+/// The most virtual time that a test may take. A test that exceeds it is taken to hang, and fails.
 const TIME_MAX_NS: u64 = 300_000_000_000;
 
-/// The names of [`Counts`]. A call is what one shard asks of another for a client. A frame is a write to a socket,
-/// and takes a system call on each side.
-pub(crate) const COUNTED: [&str; 5] = ["calls", "wake-ups", "frames", "device writes", "device reads"];
-pub(crate) type Counts = [f64; COUNTED.len()];
+/// The name of each element of [`Counts`]. A call is a request from one shard to another on behalf of a client. A frame
+/// is a write to a socket, which takes a system call on each side.
+pub(crate) const COUNT_NAMES: [&str; 5] = ["calls", "wake-ups", "frames", "device writes", "device reads"];
+/// How often each event in [`COUNT_NAMES`] happens per unit of work, such as one request.
+pub(crate) type Counts = [f64; COUNT_NAMES.len()];
 
 pub(crate) struct Cluster {
-    /// The clients' clock.
+    /// The runtime of the test's clients, with their clock.
     pub(crate) rt: Rt,
     runtime: SimRuntime,
     net: SimNet,
@@ -48,7 +49,7 @@ impl Cluster {
     /// Runs `test` once the brokers are ready.
     pub(crate) fn run(brokers: u8, test: impl AsyncFnOnce(&Cluster)) {
         crate::counters::exempt_this_thread();
-        // With one latency, the pieces of a frame arrive together.
+        // All packets have the same latency, so that the pieces of a frame arrive together.
         let network = SimNetOptions {
             latency_min_ns: 50_000,
             latency_max_ns: 50_000,
@@ -111,7 +112,7 @@ impl Cluster {
         disks.for_each(|disk| disk.run_due(now_ns));
     }
 
-    /// From now on, a flush cycle takes some milliseconds.
+    /// Slows all drives down, so that a flush cycle takes some milliseconds.
     pub(crate) fn slow_down_drives(&self) {
         self.brokers.iter().for_each(|broker| broker.disk.slow_down(15));
     }
@@ -121,7 +122,7 @@ impl Cluster {
         self.net.host(host(100).into()).connect(SocketAddr::from((host(1), 9092))).await.expect("the broker listens")
     }
 
-    /// What all brokers do during `work`, for each of its `units`.
+    /// Runs `work`, and returns the events that all brokers have had meanwhile, divided by `units`.
     pub(crate) async fn count(&self, units: usize, work: impl Future) -> Counts {
         let before = self.totals();
         work.await;
@@ -129,7 +130,7 @@ impl Cluster {
         std::array::from_fn(|index| (after[index] - before[index]) as f64 / units as f64)
     }
 
-    fn totals(&self) -> [u64; COUNTED.len()] {
+    fn totals(&self) -> [u64; COUNT_NAMES.len()] {
         let sum = |count: &dyn Fn(&Broker) -> u64| self.brokers.iter().map(count).sum();
         [
             sum(&|broker| (0..SHARDS).map(|shard| broker.metrics.shard(shard).cross_shard_calls.get()).sum()),

@@ -1,4 +1,5 @@
-//! Counts what all threads but the tests' own do, by replacing the allocator and some functions of the C library.
+//! Counts the broker's allocations, copied bytes and system calls, by replacing the allocator and some functions of the
+//! C library. The tests' own threads are not counted.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

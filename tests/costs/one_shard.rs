@@ -1,6 +1,6 @@
 //! What a produce and a fetch request cost a real broker: allocations, copies of their records, and system calls.
 //!
-//! Why the least of several rounds counts: housekeeping and a busy machine only ever add to it.
+//! Each cost is the lowest of several rounds, because housekeeping and a busy machine can only raise it.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -16,10 +16,11 @@ use crate::counters;
 
 const VERSION: i16 = 12;
 const LIMIT: Duration = Duration::from_secs(60);
-/// More than it takes until the shard has its journal.
+/// How often each cost is measured. The shard creates its journal during the first rounds, so the later ones show the
+/// steady state.
 const ROUNDS: usize = 100;
 
-fn start(folder: &std::path::Path) -> Wire {
+fn start_broker(folder: &std::path::Path) -> Wire {
     let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port").port();
     let words = format!("chronik-server --shards 1 --no-pin --bind-addr 127.0.0.1 --kafka-port {port} --admin-port 0");
     let words = words.split(' ').chain(["--data-dir", folder.to_str().expect("it is text"), "standalone"]);
@@ -41,7 +42,8 @@ fn batch(value_bytes: usize) -> Bytes {
     BatchBuilder::new(0).with(NewRecord::value(&vec![7; value_bytes])).build().into()
 }
 
-/// The least cost of one of `count` requests that arrive together, with copies in multiples of `record_bytes`.
+/// Sends `request` `count` times at once, and returns the allocations, copies and system calls per request, each from
+/// its cheapest round. Copies are given in multiples of `record_bytes`.
 fn cost<R: Request>(wire: &mut Wire, request: &R, count: usize, record_bytes: usize) -> [f64; 3] {
     let frames = encode(request, VERSION, 0, "costs").expect("it is valid").repeat(count);
     let rounds = (0..ROUNDS).map(|_| {
@@ -58,7 +60,8 @@ fn cost<R: Request>(wire: &mut Wire, request: &R, count: usize, record_bytes: us
 #[test]
 fn requests_stay_cheap() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
-    let (mut wire, mut too_high) = (start(folder.path()), Vec::new());
+    let mut wire = start_broker(folder.path());
+    let mut too_high = Vec::new();
     wire.set_limit(LIMIT);
     let mut check = |what: String, found: [f64; 3], most: [f64; 3]| {
         let line = format!("{what}: {:.1} allocations, {:.2} copies, {:.2} system calls", found[0], found[1], found[2]);

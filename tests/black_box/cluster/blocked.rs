@@ -20,7 +20,8 @@ struct Halted(libc::pid_t);
 impl Halted {
     fn new(broker: &Broker, name: &str) -> Halted {
         let mut tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid().expect("it runs"))).expect("it runs");
-        // An executor's blocking pool inherits its name. The kernel lists older threads first, also if their ids have wrapped.
+        // The first thread with this name is the executor: the threads of its blocking pool have the same name, but the
+        // kernel lists older threads first, even if thread ids have wrapped.
         let named = tasks.find_map(|task| {
             let task = task.ok()?;
             let is_it = std::fs::read_to_string(task.path().join("comm")).ok()?.starts_with(name);

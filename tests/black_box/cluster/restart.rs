@@ -84,7 +84,8 @@ fn brokers_restart_one_after_the_other_while_clients_go_on() {
         let log = cluster[node].log();
         let alarms =
             Vec::from_iter(log[before..].lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")));
-        // A file system that can lose records is a cause at every start, and so is a missing io_uring.
+        // Two warnings describe the machine and appear at every start: a file system that can lose records, and a
+        // missing io_uring.
         let is_about_machine = |line: &str| line.contains(", mounted at ") || line.contains("without io_uring");
         let alarms = Vec::from_iter(alarms.into_iter().filter(|line| !is_about_machine(line)));
         assert!(alarms.is_empty(), "a planned restart is no cause for alarm: {alarms:#?}");

@@ -55,7 +55,7 @@ fn both_sites_go_on_through_a_cut_and_a_planned_switch() {
     }
     pair.network.heal();
     eventually(LIMIT, "west is back", || WEST.iter().all(|node| pair.cluster[*node].is_ready()).then_some(()));
-    // A broker is ready as soon as it hears of a controller, which may not have heard of it yet.
+    // A broker is ready as soon as it hears from a controller, but that controller may not list the broker yet.
     let all = EAST.len() + WEST.len();
     eventually(LIMIT, "east knows that", || (pair.cluster.metadata(1).brokers.len() == all).then_some(()));
     visits.advance_each(20);

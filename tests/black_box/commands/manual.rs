@@ -55,7 +55,7 @@ fn the_reference_has_every_metric() {
         names.filter_map(|it| it.split('{').next()).map(str::to_owned).collect()
     };
     let mut named = metrics(&texts().concat());
-    // The variables of the Ansible role have the same prefix.
+    // The variables of the Ansible role also begin with `chronik_`, but are not metrics.
     let variables = include_str!("../../../packaging/ansible/roles/chronik/defaults/main.yml");
     named.retain(|name| !variables.split([' ', ':', '\n']).any(|word| word == name));
     assert!(!named.is_empty());

@@ -1,4 +1,5 @@
-//! `chronik top` and the status page name who causes the load, and say which brokers they lack.
+//! Tests that `chronik top` and the status page name the clients that cause the load, and the brokers whose figures are
+//! missing.
 
 use extensions::LOAD_TAG;
 use extensions::load::Answer;
@@ -21,7 +22,8 @@ fn load(broker: &Broker) -> Answer {
     serde_json::from_slice(&broker.connect().ask(&request, 1).unknown_tagged_fields[&LOAD_TAG]).expect("it is valid")
 }
 
-/// Waits until the client has done exactly this much.
+/// Waits until `chronik top` shows exactly `amount` for the client `id`, as its rate `figure` times the length of the
+/// measured period.
 fn await_amount(broker: &Broker, id: &str, figure: &str, amount: f64) {
     eventually(LIMIT, &format!("{id} has {amount} {figure}"), || {
         let top = load(broker).busiest.map(|_| top(broker, "--json", 0))?;

@@ -1,4 +1,5 @@
-//! A fetch session whose records were delivered before a compaction, and are fetched after it.
+//! Tests of fetch sessions whose records a shard has sent ahead to the session before a compaction, and which the
+//! client fetches after it.
 
 use harness::requests;
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -21,7 +22,7 @@ fn keyed_batch(value_bytes: usize) -> BatchBuilder {
     batch_of(NewRecord { key: Some(b"key"), ..NewRecord::value(&vec![7; value_bytes]) })
 }
 
-/// Writes further records while a read at offset 2 satisfies `is_stored`.
+/// Keeps producing, so that compaction runs, until the response to a fetch at offset 2 no longer satisfies `is_stored`.
 fn compact_while(wire: &mut Wire, is_stored: impl Fn(&PartitionData) -> bool) {
     eventually(LIMIT, "compaction removes offset 2", || {
         assert_eq!(wire.produce("t", 0, -1, keyed_batch(1).build().into()).error_code, 0);
@@ -30,7 +31,7 @@ fn compact_while(wire: &mut Wire, is_stored: impl Fn(&PartitionData) -> bool) {
     });
 }
 
-fn write(wire: &mut Wire, producer: &Instance, sequence: i32, value_bytes: usize) {
+fn write_in_transaction(wire: &mut Wire, producer: &Instance, sequence: i32, value_bytes: usize) {
     eventually(LIMIT, "a transaction is open", || (codes(&wire.ask(&producer.add("t", &[0]), 3)) == [0]).then_some(()));
     let batch = producer.make_transactional(keyed_batch(value_bytes), sequence);
     let request = requests::produce("t", 0, -1, batch).with_transactional_id(Some(producer.name.clone()));
@@ -43,7 +44,8 @@ fn has_marker_at(data: &PartitionData, offset: i64) -> bool {
     headers.any(|header| header.is_control() && header.base_offset == offset)
 }
 
-/// A client drops a producer's records from an aborted transaction's first offset until it sees the marker.
+/// A client drops a producer's records from an aborted transaction's first offset until it sees the marker. If a
+/// response listed the transaction without the marker, the client would drop committed records too.
 #[test]
 fn a_response_lists_no_aborted_transaction_whose_marker_is_gone() {
     let broker = Broker::start_with(options(&[]));
@@ -55,11 +57,12 @@ fn a_response_lists_no_aborted_transaction_whose_marker_is_gone() {
     session.fetch(0);
 
     // The open transaction at offset 1 lets the shard deliver the aborted record, but not its marker at offset 2.
-    write(&mut wire, &aborting, 0, 1);
-    write(&mut wire, &blocking, 0, 1);
+    write_in_transaction(&mut wire, &aborting, 0, 1);
+    write_in_transaction(&mut wire, &blocking, 0, 1);
     assert_eq!(wire.ask(&aborting.end(false), 3).error_code, 0);
-    // These batches exceed the session's credit, and replace those that the producer's state keeps in the log.
-    (1..=5).for_each(|sequence| write(&mut wire, &aborting, sequence, 100_000));
+    // These batches are too large to be sent ahead to the session. They also become the producer's last five batches,
+    // so compaction no longer keeps its earlier ones.
+    (1..=5).for_each(|sequence| write_in_transaction(&mut wire, &aborting, sequence, 100_000));
     [aborting, blocking].iter().for_each(|producer| assert_eq!(wire.ask(&producer.end(true), 3).error_code, 0));
     compact_while(&mut wire, |data| has_marker_at(data, 2));
 
@@ -77,7 +80,8 @@ fn a_response_has_no_value_whose_tombstone_is_gone() {
     let mut session = Session::new(broker.connect(), "t", [0]);
     session.fetch(0);
 
-    // The shard delivers the value. The next batch exceeds the session's credit.
+    // The shard sends the value ahead to the session. The next batch is too large for that, so the tombstone stays
+    // behind.
     let deleted = |value| batch_of(NewRecord { key: Some(b"deleted"), value, ..NewRecord::value(b"") });
     for batch in [deleted(Some(b"value")), keyed_batch(100_000), deleted(None)] {
         assert_eq!(wire.produce("t", 0, -1, batch.build().into()).error_code, 0);
@@ -98,8 +102,8 @@ fn a_fetch_that_waits_behind_an_open_transaction_keeps_what_it_has_read() {
     let mut wire = broker.connect();
     let producer = wire.start_instance("open", 600_000);
     assert_eq!(produce(&mut wire), 0);
-    write(&mut wire, &producer, 0, 100_000);
-    // A restart empties the tail.
+    write_in_transaction(&mut wire, &producer, 0, 100_000);
+    // A restart empties the log's tail in memory, so the fetch must read from the disk.
     broker.stop(LIMIT);
     broker.launch();
     let mut wire = broker.connect();

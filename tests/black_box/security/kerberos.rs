@@ -52,7 +52,7 @@ fn java_kcat_and_chronik_log_in_under_acls_through_a_new_key_and_without_the_kdc
     kcat.arg(format!("-Xssl.ca.location={}", broker.files.path("ca.pem").display()));
     succeed_with_input(kcat.arg("-Xsasl.kerberos.min.time.before.relogin=0"), b"kcat\n");
 
-    // Java asks for the name of the address.
+    // Java's client asks for a ticket for the address's host name, `localhost`, and not for the IP address.
     kdc.add("kafka/localhost");
     kdc.change_key(&format!("kafka/{HOST}"), "kafka");
     kdc.files.write(
@@ -66,7 +66,7 @@ fn java_kcat_and_chronik_log_in_under_acls_through_a_new_key_and_without_the_kdc
     let consume = "consume orders --until-end";
     assert_eq!(chronik(&kdc, &broker, &kdc.files.read("java.properties"), consume).stdout, "kcat\njava\n");
 
-    // The cache has a ticket for the old key.
+    // The ticket cache has a ticket for the broker's old key, which must work without the KDC.
     kdc.process.kill_if_running();
     broker.kill();
     broker.launch();

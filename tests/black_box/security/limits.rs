@@ -16,7 +16,7 @@ use crate::support::wire::{BROKER, DELETE, SET, Wire, batch};
 
 /// The default of `sasl.server.max.receive.size`.
 const REQUEST_BYTES_MAX: i32 = 524_288;
-/// For each step of TLS and SASL.
+/// How long the broker waits for the client at each step of the TLS handshake and of the SASL login.
 const LOGIN_TIME: Duration = Duration::from_secs(10);
 
 fn is_served(wire: &mut Wire) -> bool {
@@ -85,7 +85,8 @@ fn a_connection_that_does_not_log_in_in_time_is_closed() {
 fn unfinished_handshakes_give_up_their_memory_and_delay_no_others() {
     const DISPLACED: &str = r#"chronik_connections_closed_total{reason="login_displaced"}"#;
     let broker = Secured::new(&[("TLS", "SSL")]).shards(1).started();
-    // Three records of 16,000 bytes, with the beginning of a ClientHello of 60,000.
+    // Each client sends three TLS records of 16,000 bytes, which begin a ClientHello of 60,000 bytes and never finish
+    // it.
     let record = [&b"\x16\x03\x01\x3e\x80\x01\x00\xea\x60"[..], &[0; 15_996]].concat();
     let begin = |_| {
         let mut wire = Wire::connect(&broker.address("TLS"));
@@ -97,7 +98,8 @@ fn unfinished_handshakes_give_up_their_memory_and_delay_no_others() {
     assert!(Link::tls(&broker.address("TLS"), &broker.files, None).is_served());
 }
 
-/// The handshakes exceed both the memory for large messages and the number of turns.
+/// Together, the handshakes exceed both the shard's memory for large messages and the number of handshakes that it
+/// admits at once.
 #[test]
 #[ignore = "needs cargo xtask tools"]
 fn large_handshakes_that_arrive_at_once_are_all_answered() {

@@ -64,7 +64,8 @@ fn a_client_is_told_the_addresses_of_its_own_listener() {
     insider.create_topic_on("followed", &[1, 3], &[]);
     let fetch = fetch_request("followed", [0], 0, 1).with_rack_id("r3".into());
     let preferred = |wire: &mut Wire| wire.ask(&fetch, 12).responses[0].partitions[0].preferred_read_replica.0;
-    // A connection that has reached the end of the log would be redirected only with the next record.
+    // Each attempt uses a new connection, because one that has reached the end of the log would be redirected only with
+    // the next record.
     eventually(LIMIT, "the follower takes readers", || (preferred(&mut cluster[1].connect()) == 3).then_some(()));
     assert_eq!(preferred(&mut outsider), -1, "it could not reach that follower");
 

@@ -1,4 +1,4 @@
-//! The harness's cgroup that limits memory, under a name that no other test uses.
+//! Creates a cgroup that limits memory (`harness::cgroup`), under a name that no other test uses.
 //!
 //! Invariants: it must outlive the brokers in it.
 

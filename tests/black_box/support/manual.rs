@@ -123,7 +123,8 @@ impl Manual {
     }
 }
 
-/// Only whole words count, because a random id or folder name can contain a program's name.
+/// Returns the programs of `OTHER_PROGRAMS` that `commands` names. Only whole words count, because a random id or
+/// folder name can contain a program's name.
 fn other_programs_in(commands: &str) -> impl Iterator<Item = &str> {
     let words = commands.split(|it: char| it.is_whitespace() || "|;&()`".contains(it));
     words.filter(|word| OTHER_PROGRAMS.contains(word))

@@ -183,7 +183,8 @@ fn limits_span_shards(broker: &Broker, topic: Uuid) {
         assert_eq!(delivered(&consumer.wire.receive::<ShareFetchRequest>(2, waiting)), [(partition, 6, 1)]);
     }
 
-    // A partition that is both named and forgotten stays, unless it is named for its acknowledgements.
+    // A partition that a request both lists and forgets stays in the session, unless the request lists it to
+    // acknowledge records.
     let both = consumer.session.fetch(3..4, 1).with_forgotten_topics_data(forgotten.clone());
     assert_eq!(delivered(&consumer.wire.ask(&both, 2)), [(3, 3, 1)]);
     let last = accepting(consumer.session.fetch(3..4, 0)).with_forgotten_topics_data(forgotten);

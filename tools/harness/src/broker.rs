@@ -32,7 +32,8 @@ pub struct Options {
     pub launcher: Vec<String>,
     /// Another build, instead of the server under test.
     pub server: Option<PathBuf>,
-    /// Restricts the new process before its `exec`. It may only make system calls.
+    /// A function that restricts the broker's process, for example by forbidding io_uring. It runs between `fork` and
+    /// `exec`, so it may only make system calls.
     pub confinement: Option<fn() -> io::Result<()>>,
 }
 

@@ -1,6 +1,6 @@
 //! A cgroup that limits memory, as a container does: the kernel kills a broker that uses more.
 //!
-//! Invariants: it must outlive the brokers in it.
+//! Invariants: a `Cgroup` must outlive the brokers that run in it.
 
 use std::fs::{self, File};
 use std::io::Write;

@@ -1,6 +1,6 @@
 //! MIT's KDC on loopback, with its files in a temporary folder.
 //!
-//! Invariants: no program that it prepares reads the machine's own Kerberos files, or asks DNS.
+//! Invariants: no program that this module sets up reads the machine's own Kerberos files, or asks DNS.
 
 use std::net::TcpStream;
 use std::process::Command;
@@ -19,7 +19,8 @@ pub(super) struct Kdc {
 }
 
 impl Kdc {
-    /// Knows the service `kafka`, and the users `admin` and `alice`. Each has a file `NAME.keytab`.
+    /// Starts a KDC that knows the service `kafka`, and the users `admin` and `alice`. Each of them gets a file
+    /// `NAME.keytab`.
     pub(super) fn start() -> Kdc {
         let files = Files::new();
         let folder = files.folder().display();
@@ -53,27 +54,29 @@ impl Kdc {
         kdc
     }
 
-    /// The keytab is named after the first component.
+    /// Creates a principal with a random key. Its keytab is named after the principal's first component, as in
+    /// `kafka.keytab`.
     pub(super) fn add(&self, principal: &str) {
         succeed(self.prepare(program("kadmin.local")).args(["addprinc", "-randkey", principal]));
         self.change_key(principal, principal.split('/').next().expect("a component"));
     }
 
-    /// Appends the new key to `NAME.keytab`.
+    /// Gives the principal a new key, and appends that key to the file `NAME.keytab`.
     pub(super) fn change_key(&self, principal: &str, name: &str) {
         succeed(self.prepare(program("kadmin.local")).args(["ktadd", "-k", &format!("{name}.keytab"), principal]));
     }
 
-    /// Replaces the tickets in the default cache.
+    /// Logs in as `user`, which replaces the tickets in the default cache.
     pub(super) fn kinit(&self, user: &str) {
         succeed(self.prepare(program("kinit")).args(["-kt", &format!("{user}.keytab"), user]));
     }
 
+    /// Sets the environment and the working directory with which `command` uses this KDC.
     pub(super) fn prepare(&self, command: Command) -> Command {
         in_realm(&self.files, command)
     }
 
-    /// The broker's listeners with SASL then take tickets too.
+    /// Configures the broker so that its SASL listeners accept this KDC's tickets as well as PLAIN.
     pub(super) fn enrol(&self, broker: &mut Broker) {
         let folder = self.files.folder().display();
         broker.options.launcher =

@@ -1,4 +1,4 @@
-//! Rules give the same users as Kafka's own class does.
+//! Tests that `sasl.kerberos.principal.to.local.rules` maps principals to the same user names as in Kafka's Java code.
 
 use auth::principal::kerberos::NameRules;
 

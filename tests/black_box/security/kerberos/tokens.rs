@@ -1,4 +1,4 @@
-//! Single messages of GSSAPI, as no ordinary client sends them.
+//! Tests of GSSAPI tokens that no ordinary client sends: replayed, damaged, oversized and stolen ones.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -16,21 +16,21 @@ use crate::support::clients::succeed;
 use crate::support::cluster::LIMIT;
 use crate::support::wire::{Wire, encode, frame};
 
-/// Names the `krb5.conf` that the test must write.
-const OWN_CONFIG: &str = "CHRONIK_TEST_KRB5_CONFIG";
+/// The environment variable that tells the test's child process where to write its `krb5.conf`.
+const CONFIG_PATH_VARIABLE: &str = "CHRONIK_TEST_KRB5_CONFIG";
 
-/// The library takes its settings from the environment, so the test runs itself again in a process of its own.
+/// The Kerberos library takes its settings from the environment, so the test runs itself again in a process of its own.
 #[test]
 #[ignore = "needs cargo xtask tools"]
 fn only_a_fresh_and_whole_token_logs_in_and_only_as_its_owner() {
-    if let Some(config) = std::env::var_os(OWN_CONFIG) {
+    if let Some(config) = std::env::var_os(CONFIG_PATH_VARIABLE) {
         let kdc = Kdc::start();
         std::fs::copy(kdc.files.path("krb5.conf"), config).unwrap();
         try_tokens(&kdc);
     } else {
         let files = Files::new();
         let mut again = Command::new(std::env::current_exe().unwrap());
-        again.envs([OWN_CONFIG, "KRB5_CONFIG"].map(|name| (name, files.path("krb5.conf"))));
+        again.envs([CONFIG_PATH_VARIABLE, "KRB5_CONFIG"].map(|name| (name, files.path("krb5.conf"))));
         assert!(succeed(again.args(["kerberos::tokens::", "--ignored"])).contains("1 passed"));
     }
 }
@@ -46,7 +46,7 @@ fn try_tokens(kdc: &Kdc) {
     let mut wire = connect();
     let mut sent = vec![used.clone()];
     while let Some(next) = login
-        .answer_as(&say(&mut wire, &sent[sent.len() - 1]).expect("it is valid"), "admin")
+        .answer_as(&send_token(&mut wire, &sent[sent.len() - 1]).expect("it is valid"), "admin")
         .expect("so is the answer")
     {
         sent.push(next);
@@ -62,7 +62,7 @@ fn try_tokens(kdc: &Kdc) {
     let cut = begin().1[..100].to_vec();
     for (token, reason) in [(damaged, "damaged"), (cut, "malformed"), (vec![0x60; 70_000], "64 KiB")] {
         let mut wire = connect();
-        assert_eq!(say(&mut wire, &token), Err(LOGIN_FAILED), "{reason}");
+        assert_eq!(send_token(&mut wire, &token), Err(LOGIN_FAILED), "{reason}");
         assert!(wire.is_closed());
         super::await_audited(&broker, reason);
     }
@@ -73,10 +73,10 @@ fn try_tokens(kdc: &Kdc) {
 
     // A stolen ticket is of no use without its session key.
     let mut thief = connect();
-    let answers = [&begin().1, &sent[1], &sent[2]].map(|token| say(&mut thief, token).err());
+    let answers = [&begin().1, &sent[1], &sent[2]].map(|token| send_token(&mut thief, token).err());
     assert_eq!(answers, [None, None, Some(LOGIN_FAILED)]);
 
-    // As Sarama does, without SaslHandshake. The last token gets no answer.
+    // This login skips SaslHandshake and sends bare tokens, as Sarama does. The last token gets no answer.
     let mut socket = TcpStream::connect(broker.bootstrap()).expect("it listens");
     socket.set_read_timeout(Some(LIMIT)).expect("it is not zero");
     let (mut login, mut token) = begin();
@@ -87,12 +87,12 @@ fn try_tokens(kdc: &Kdc) {
     assert!(response.starts_with(&77_i32.to_be_bytes()), "{response:?}");
 }
 
-fn say(wire: &mut Wire, token: &[u8]) -> Result<Vec<u8>, i16> {
+fn send_token(wire: &mut Wire, token: &[u8]) -> Result<Vec<u8>, i16> {
     let response = wire.ask(&requests::sasl_authenticate(token.to_vec()), 2);
     if response.error_code == 0 { Ok(response.auth_bytes.into()) } else { Err(response.error_code) }
 }
 
-/// Returns the body of the next frame.
+/// Sends `frames`, and returns the body of the next frame from the broker.
 fn exchange(socket: &mut TcpStream, frames: &[u8]) -> Vec<u8> {
     let mut length = [0; 4];
     socket.write_all(frames).and_then(|()| socket.read_exact(&mut length)).expect("the broker answers");

@@ -1,4 +1,4 @@
-//! The records that shards send to a session before the client asks for them.
+//! Tests of the records that shards send ahead to a fetch session, before the client asks for them.
 
 use kafka_protocol::ResponseError::OffsetOutOfRange;
 use kafka_protocol::messages::FetchRequest;
