@@ -1,7 +1,7 @@
 //! Decides which objects of a topic this cluster may remove, once they are unused. It does no I/O.
 //!
 //! *Invariants*: a cluster removes its own objects, and those of its ancestors only if an operator has adopted them with
-//! `remote.log.delete.inherited`. It removes nothing while a clone of it may use the store.
+//! `remote.log.delete.inherited`. It removes nothing while the store has the sign of a clone.
 //! *Not here*: whether an object is unused, and the removal itself (`destroy`).
 
 use std::cell::Cell;

@@ -1,5 +1,5 @@
-//! What this shard knows about whether its store is the cluster's. Nothing is written, removed or declared lost unless the
-//! store was confirmed a short time ago.
+//! What this shard knows about whether its store is the cluster's. No step that writes or removes a topic's objects
+//! begins, and no loss is declared, unless the store was confirmed a short time ago.
 //!
 //! ```text
 //!                the store has the object with the id in the metadata

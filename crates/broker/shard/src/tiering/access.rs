@@ -1,5 +1,5 @@
-//! Decides whether this broker may write or remove a topic's objects. Every new object's name comes from
-//! [`Access::may_write`], and every removal goes through the [`Remover`] of [`Access::may_remove`].
+//! Decides whether this broker may write or remove a topic's objects. The name of every new upload and list comes from
+//! [`Access::may_write`], and every removal of one goes through the [`Remover`] of [`Access::may_remove`].
 //!
 //! | condition | prevents | write | remove |
 //! |---|---|---|---|
@@ -7,12 +7,16 @@
 //! | All in-sync replicas have written to the store | uploads that no other leader can read | the first | |
 //! | This cluster is entered among the topic's [`Owners`] | that others take its objects for an ancestor's | yes | yes |
 //! | This broker has run long enough to see a clone's sign | removals by a clone that starts with its original | | yes |
-//! | No sign and no object's name shows a clone | removing what the clone, or its original, needs | | yes |
-//! | The object is this cluster's, or was adopted | removing what an earlier cluster needs | | yes |
+//! | No clone has left a sign | removing what the clone, or its original, needs | | yes |
+//! | No object's name shows a clone (1) | the same, if the clone's sign is gone | | yes |
+//! | The object is this cluster's, or an ancestor's (2) | removing what another cluster needs | | yes |
 //!
-//! The [`Remover`] checks the last two conditions, for each object.
-//! *Not here*: leaving the evidence in the store (`identity`, `presence`, `signs`); whether an object is still in use
-//! (`tier::destroy`).
+//! With the topic's config `remote.log.delete.inherited`, an operator says that the other cluster is gone. That waives the
+//! condition (1), and is required for the ancestors in (2).
+//!
+//! The conditions are checked when a step or a purge begins. The [`Remover`] checks the last three for each listing.
+//! *Not here*: the empty objects that serve as evidence, which need no such right (`identity`, `presence`, `signs`);
+//! whether an object is still in use (`tier::destroy`).
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -58,7 +62,8 @@ pub(super) struct Writer<'a> {
 
 /// Why a write or removal is not allowed now.
 pub(super) enum Refusal {
-    /// The metadata has not recorded this store yet, or the broker has only just started. That passes by itself.
+    /// The broker has only just started, or the metadata has no store with this broker's URL. If the store cannot become
+    /// the cluster's, `identity` reports that.
     TooEarly,
     /// This in-sync replica has not written to the store, so it may have another one.
     Absent(BrokerId),
