@@ -1,4 +1,5 @@
-//! The shard's limits for the open files, indexes and abort entries of its logs, and for opening logs.
+//! The memory of a shard's logs: their tails, the read cache, and the limits for open files, indexes, abort entries and
+//! for opening logs.
 //!
 //! *Invariants*: the three memory budgets and the base size of the read cache together take at most an eighth of the
 //! shard's share: the cache gives way to what the others use.
