@@ -39,9 +39,10 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    /// Returns the verdict as (label, sentence) lines for the text report. Only the first sentence of the headline, of
-    /// the evidence and of the unknowns has a label.
-    pub(crate) fn lines(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    /// Returns the verdict for the text report, as one (label, sentence) pair for each line. The verdict has three
+    /// parts: `headline`, `evidence` and `unknown`. The first sentence of each part gets the part's label, and the
+    /// other sentences get an empty label.
+    pub(crate) fn labels_and_sentences(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let headline = std::slice::from_ref(&self.headline);
         let parts = [("bottleneck", headline), ("evidence", &self.evidence), ("unknown", &self.unknown)];
         parts.into_iter().flat_map(|(label, texts)| {

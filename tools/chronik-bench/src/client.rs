@@ -27,7 +27,7 @@ use crate::topic::Topics;
 use crate::traffic::Traffic;
 
 /// How long a client keeps waiting for responses after `--timeout` is over.
-const DRAIN_GRACE: Duration = Duration::from_secs(5);
+const DRAIN_GRACE_AFTER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const CLIENT_ID: &str = "chronik-bench";
 
 /// Connects to the first of `host:port,...` that answers, for occasional requests.
@@ -39,8 +39,9 @@ pub(crate) fn bootstrap(options: &Options) -> Result<Wire> {
     connect(&options.bootstrap_servers, &options.login())
 }
 
-/// Improves the error of a failed run. If no credentials were given and the bootstrap server closes the connection of a
-/// client that does not log in, returns that reason. Otherwise returns `error`.
+/// Replaces the error of a failed run with a hint to log in, if the user gave no credentials and the bootstrap server
+/// requires SASL. Such a server closes the connection without giving a reason. In all other cases returns `error`
+/// unchanged.
 pub(crate) fn explain(error: anyhow::Error, options: &Options) -> anyhow::Error {
     let wire = options.login().credentials().is_none().then(|| bootstrap(options).ok()).flatten();
     wire.and_then(Wire::explain_close).map_or(error, Into::into)
@@ -57,8 +58,13 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn new(options: &Options, topics: Topics) -> Self {
-        let period = (options.client == ClientKind::Raw).then(|| raw::bodies(options));
-        Self { options: options.clone(), topics, payloads: Payloads::new(options, period), run: rand::random() }
+        let distinct_value_count = (options.client == ClientKind::Raw).then(|| raw::distinct_value_count(options));
+        Self {
+            options: options.clone(),
+            topics,
+            payloads: Payloads::new(options, distinct_value_count),
+            run: rand::random(),
+        }
     }
 
     /// Returns the numbers of the producers that the given sending thread serves.
@@ -68,12 +74,13 @@ impl Plan {
 
     /// Returns the time until which a client that stops sending now waits for its outstanding responses.
     fn drain_deadline_ns(&self) -> u64 {
-        now_ns() + nanoseconds(self.options.timeout + DRAIN_GRACE)
+        now_ns() + nanoseconds(self.options.timeout + DRAIN_GRACE_AFTER_TIMEOUT)
     }
 }
 
-/// At the end of an open loop, counts the records that were due and never sent.
-fn count_unsent(load: &Load, recorder: &SharedRecorder) {
+/// At the end of a run with a fixed rate (an open loop), tells the recorder of the records that were due and never
+/// sent. Does nothing for a closed loop.
+fn count_unsent_records(load: &Load, recorder: &SharedRecorder) {
     if let Load::Open(open) = load {
         let mut recorder = recorder.lock();
         let now_ns = now_ns();

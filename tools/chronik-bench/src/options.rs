@@ -246,7 +246,7 @@ impl Options {
 
     pub(crate) fn mean_value_bytes(&self) -> f64 {
         match &self.payload_file {
-            Some(file) => file.mean_bytes(self.carries_identity()),
+            Some(file) => file.mean_value_bytes(self.carries_identity()),
             None => f64::from(self.message_size.min + self.message_size.max) / 2.0,
         }
     }

@@ -13,15 +13,15 @@ use crate::options::{Options, SizeRange};
 
 /// Size of the encoded identity at the start of a value.
 pub(crate) const IDENTITY_BYTES: usize = 28;
-/// The usual size of a large batch. The generated text is sized so that no value repeats within a batch of this size,
-/// or of `--batch-bytes` if that is larger.
-const BATCH_BYTES_USUAL: u64 = 1 << 20;
+/// The batch size for which the generated text is sized, unless `--batch-bytes` is larger. Values are cut from that
+/// text, which must be long enough that no value repeats within one batch.
+const LARGE_BATCH_BYTES: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
     /// Random id of the run that sent the record. Records of earlier runs have other ids.
     pub run: u32,
-    /// The partition that the record was sent to, numbered through all topics.
+    /// The partition that the record was sent to. The benchmark numbers the partitions of all its topics consecutively.
     pub partition: u32,
     /// The ordered stream that the record was sent on: one producer, or one raw connection.
     pub lane: u32,
@@ -59,13 +59,14 @@ impl Identity {
 pub(crate) struct Payloads {
     source: ValueSource,
     /// Whether each value begins with the record's [`Identity`].
-    carries_identity: bool,
-    /// Set for the raw client: the number of distinct values, which it repeats on every connection and partition.
-    period: Option<u64>,
+    has_identity_prefix: bool,
+    /// The number of distinct values, after which the values repeat. Set only for the raw client, which sends the same
+    /// pre-encoded batches on every connection and to every partition.
+    distinct_value_count: Option<u64>,
 }
 
 enum ValueSource {
-    /// Consecutive values are consecutive slices of the text.
+    /// The values are cut from generated text: each value is a slice that lies after the previous value's slice.
     Generated {
         text: Vec<u8>,
         sizes: SizeRange,
@@ -74,57 +75,59 @@ enum ValueSource {
 }
 
 impl Payloads {
-    pub(crate) fn new(options: &Options, period: Option<u64>) -> Self {
+    pub(crate) fn new(options: &Options, distinct_value_count: Option<u64>) -> Self {
         let generate = || {
             let sizes = options.message_size;
-            // Each value takes as much of the text as the largest value, which is up to twice the mean size.
-            let room = 2 * options.batch_bytes.unwrap_or(0).max(BATCH_BYTES_USUAL) + u64::from(sizes.max);
+            // The text must be twice as long as a batch, so that no value repeats within the batch: each value uses up
+            // `sizes.max` bytes of the text whatever its own size, and `sizes.max` is at most twice the mean size.
+            let room = 2 * options.batch_bytes.unwrap_or(0).max(LARGE_BATCH_BYTES) + u64::from(sizes.max);
             let bytes = if options.produces() { room as usize } else { 0 };
             ValueSource::Generated { text: text::generate(options.seed, options.compressibility, bytes), sizes }
         };
         let source = options.payload_file.clone().map_or_else(generate, ValueSource::File);
-        Self { source, carries_identity: options.carries_identity(), period }
+        Self { source, has_identity_prefix: options.carries_identity(), distinct_value_count }
     }
 
-    /// Returns the value with this number, without the `Identity` that may later overwrite its first bytes.
-    pub(crate) fn body(&self, number: u64) -> &[u8] {
+    /// Returns the record value with this number. The caller may still overwrite its first bytes with the header
+    /// (`Identity`) by which a consumer recognises the record.
+    pub(crate) fn value_template(&self, number: u64) -> &[u8] {
         match &self.source {
-            ValueSource::File(file) => file.value(number, self.carries_identity),
+            ValueSource::File(file) => file.value(number, self.has_identity_prefix),
             ValueSource::Generated { text, sizes } => {
                 let room = sizes.max.max(1) as usize;
                 let start = number as usize % (text.len() / room) * room;
-                let length = u64::from(sizes.min) + scrambled(number) % u64::from(sizes.max - sizes.min + 1);
+                let length = u64::from(sizes.min) + fibonacci_hash(number) % u64::from(sizes.max - sizes.min + 1);
                 &text[start..][..length as usize]
             }
         }
     }
 
-    fn body_of(&self, identity: &Identity) -> &[u8] {
+    fn value_template_for(&self, identity: &Identity) -> &[u8] {
         let stream = u64::from(identity.lane) << 32 | u64::from(identity.partition);
-        self.body(match self.period {
-            Some(period) => identity.sequence % period,
-            None => identity.sequence.wrapping_add(scrambled(stream)),
+        self.value_template(match self.distinct_value_count {
+            Some(distinct_value_count) => identity.sequence % distinct_value_count,
+            None => identity.sequence.wrapping_add(fibonacci_hash(stream)),
         })
     }
 
     /// Replaces the content of `value` with the record's whole value.
     pub(crate) fn fill(&self, identity: &Identity, value: &mut Vec<u8>) {
         value.clear();
-        value.extend_from_slice(self.body_of(identity));
-        if self.carries_identity {
+        value.extend_from_slice(self.value_template_for(identity));
+        if self.has_identity_prefix {
             identity.write(value);
         }
     }
 
     /// Whether a value is as it was sent: it has the right length, and the right bytes after its identity.
     pub(crate) fn is_intact(&self, identity: &Identity, value: &[u8]) -> bool {
-        let body = self.body_of(identity);
-        value.len() == body.len() && value[IDENTITY_BYTES..] == body[IDENTITY_BYTES..]
+        let template = self.value_template_for(identity);
+        value.len() == template.len() && value[IDENTITY_BYTES..] == template[IDENTITY_BYTES..]
     }
 }
 
 /// Spreads neighbouring numbers over 32 bits (Fibonacci hashing).
-fn scrambled(number: u64) -> u64 {
+fn fibonacci_hash(number: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
             line("", format!("{} {fault}", thousands(count)));
         }
     }
-    for (name, sentence) in figures.bottleneck.iter().flat_map(Verdict::lines) {
+    for (name, sentence) in figures.bottleneck.iter().flat_map(Verdict::labels_and_sentences) {
         line(name, sentence.to_owned());
     }
     text
@@ -117,7 +117,7 @@ fn traffic_lines(traffic: &Traffic, options: &Options) -> Vec<(&'static str, Str
     if let Some(records) = traffic.records_per_batch {
         let bytes = format!("{} on the wire for {} of values", mb(traffic.sent_bytes), mb(traffic.value_bytes));
         lines.push(("sent", format!("{records:.1} records a batch; {bytes}, warm-up included")));
-        let repeats = options.payload_file.as_ref().is_some_and(|file| records > file.count() as f64);
+        let repeats = options.payload_file.as_ref().is_some_and(|file| records > file.value_count() as f64);
         if repeats && options.compression != Compression::None {
             lines
                 .push(("REPEATS", "a batch has more values than --payload-file, so it compresses too well".to_owned()));

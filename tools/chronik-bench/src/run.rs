@@ -70,7 +70,7 @@ fn in_effect(options: &Options, topics: &Topics) -> Options {
     let is_java_like = options.client == ClientKind::JavaLike;
     let batch_bytes = if is_java_like { JAVA_BATCH_BYTES } else { BATCH_BYTES_DEFAULT };
     let limits_requests = builds_batches && (is_java_like || options.idempotence);
-    let outstanding_max = if is_java_like { java_like::outstanding_max(options) } else { u64::MAX };
+    let outstanding_max = if is_java_like { java_like::outstanding_records_max(options) } else { u64::MAX };
     Options {
         concurrency: (options.rate.is_none() && !is_consume).then(|| options.concurrency().min(outstanding_max)),
         warm_up: Some(options.warm_up()),

@@ -10,8 +10,8 @@ use anyhow::Result;
 
 use super::{Audit, Auditor, Ledger, Observed};
 use crate::client::Plan;
-use crate::client::consumer::{self, Consumer, ReceivedRecord, STALL_MAX};
-use crate::client::librdkafka::Reader;
+use crate::client::consumer::{self, BROKER_SILENCE_MAX, Consumer, ReceivedRecord};
+use crate::client::librdkafka::LibrdkafkaConsumer;
 use crate::interrupt;
 use crate::payload::Identity;
 use crate::topic::{self, At};
@@ -21,9 +21,10 @@ pub(crate) fn audit(plan: &Arc<Plan>, ledger: Ledger, start_offsets: &[i64]) -> 
     let end_offsets = topic::offsets(&plan.options, &plan.topics, At::End)?;
     let mut auditor = Auditor::new(ledger, start_offsets);
     // The audit always reads with librdkafka, whatever `--client` is, because librdkafka shares no code with Chronik.
-    let mut reader = Reader::connect(plan, consumer::assign_round_robin(start_offsets, &end_offsets, 1).remove(0))?;
+    let mut reader =
+        LibrdkafkaConsumer::connect(plan, consumer::assign_round_robin(start_offsets, &end_offsets, 1).remove(0))?;
     let mut last_record_at = Instant::now();
-    while reader.partitions() > 0 && last_record_at.elapsed() < STALL_MAX {
+    while reader.unfinished_partition_count() > 0 && last_record_at.elapsed() < BROKER_SILENCE_MAX {
         interrupt::check()?;
         let polled = reader.poll(&mut |record| {
             last_record_at = Instant::now();
@@ -33,7 +34,7 @@ pub(crate) fn audit(plan: &Arc<Plan>, ledger: Ledger, start_offsets: &[i64]) -> 
             eprintln!("chronik-bench: audit: {error}");
         }
     }
-    (0..reader.partitions()).for_each(|_| auditor.on_unread());
+    (0..reader.unfinished_partition_count()).for_each(|_| auditor.on_unread());
     Ok(auditor.finish(&end_offsets))
 }
 

@@ -14,13 +14,14 @@ use super::facts::{BrokerLoad, LatencySummary, ProcessUsage, ThreadUsage, Unmeas
 /// The client id for reading counters. It differs from the load's client id, so that a quota on the load does not delay
 /// the readings.
 const CLIENT_ID: &str = "chronik-bench-observer";
-const TIMEOUT: Duration = Duration::from_secs(3);
-/// A shard has up to this many flush cycles in flight at once. While the shard waits for a processor, all of them take
-/// longer.
-const OVERLAPPING_CYCLES: f64 = 4.0;
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most flush cycles that a shard has in flight at once. The time that a shard waits for a processor lengthens each
+/// of these cycles, so that time is multiplied by this number.
+const FLUSH_CYCLES_IN_FLIGHT_MAX: f64 = 4.0;
 
 pub(super) fn connect(address: &str, login: &Settings) -> Result<Wire, UnmeasuredReason> {
-    let wire = Wire::greet_within(address, TIMEOUT, CLIENT_ID, login).map_err(|_| UnmeasuredReason::NoAnswer)?;
+    let wire =
+        Wire::greet_within(address, RESPONSE_TIMEOUT, CLIENT_ID, login).map_err(|_| UnmeasuredReason::NoAnswer)?;
     wire.versions().contains_key(&(ApiKey::DescribeCluster as i16)).then_some(wire).ok_or(UnmeasuredReason::Unsupported)
 }
 
@@ -39,15 +40,15 @@ pub(super) fn read_counters(wire: &mut Wire) -> Result<Counters, UnmeasuredReaso
 }
 
 /// Computes the load of broker `id` between two readings of its counters.
-pub(super) fn usage_between(id: i32, first: &Counters, last: &Counters) -> Result<BrokerLoad, UnmeasuredReason> {
+pub(super) fn load_between(broker_id: i32, first: &Counters, last: &Counters) -> Result<BrokerLoad, UnmeasuredReason> {
     if first.process_id != last.process_id {
         return Err(UnmeasuredReason::Restarted);
     }
-    compute_usage(id, first, last).ok_or(UnmeasuredReason::CountersMissing)
+    compute_load(broker_id, first, last).ok_or(UnmeasuredReason::CountersMissing)
 }
 
 /// Returns `None` if a reading lacks a counter that the broker's load is computed from.
-fn compute_usage(id: i32, first: &Counters, last: &Counters) -> Option<BrokerLoad> {
+fn compute_load(broker_id: i32, first: &Counters, last: &Counters) -> Option<BrokerLoad> {
     let elapsed_ns = last.clock_ns.checked_sub(first.clock_ns)?;
     let shards = || first.shards.iter().zip(&last.shards);
     let mb_per_s = |bytes: fn(&Shard) -> u64| {
@@ -75,7 +76,8 @@ fn compute_usage(id: i32, first: &Counters, last: &Counters) -> Option<BrokerLoa
 
     let flushing =
         shards().zip(&process.threads).filter(|((before, after), _)| after.flushed_bytes > before.flushed_bytes);
-    let processor_wait_share: f64 = flushing.map(|(_, shard)| stolen_share + OVERLAPPING_CYCLES * shard.waiting).sum();
+    let processor_wait_share: f64 =
+        flushing.map(|(_, shard)| stolen_share + FLUSH_CYCLES_IN_FLIGHT_MAX * shard.waiting).sum();
     let cycles = last.stages.flush.since(&first.stages.flush);
     let tail_ms = cycles.sum_ns as f64 / 1e6 / 100.0;
     let processor_wait_ms = processor_wait_share * elapsed_ns as f64 / 1e6;
@@ -83,10 +85,10 @@ fn compute_usage(id: i32, first: &Counters, last: &Counters) -> Option<BrokerLoa
         .map(|(before, after)| growth_ratio(before.stages.produce.sum_ns, after.stages.produce.sum_ns, elapsed_ns));
     let followers = last.followers.iter().filter_map(|(id, after)| {
         let lag = after.lag.since(first.followers.get(id).map_or(&Times::default(), |before| &before.lag));
-        (lag.count > 0).then(|| (*id, delay(&lag)))
+        (lag.count > 0).then(|| (*id, summarize_latency(&lag)))
     });
     Some(BrokerLoad {
-        id,
+        id: broker_id,
         process,
         is_local: last.machine_id.is_some() && last.machine_id == machine_id(),
         cpu_limited_share,
@@ -94,30 +96,30 @@ fn compute_usage(id: i32, first: &Counters, last: &Counters) -> Option<BrokerLoa
         produced_mb_per_s: mb_per_s(|shard| shard.produced_bytes),
         fetched_mb_per_s: mb_per_s(|shard| shard.fetched_bytes),
         flushed_mb_per_s: mb_per_s(|shard| shard.flushed_bytes),
-        produce: delay(&last.stages.produce.since(&first.stages.produce)),
+        produce: summarize_latency(&last.stages.produce.since(&first.stages.produce)),
         held_requests: held_requests_by_shard.fold(0.0, f64::max),
-        flush: LatencySummary { p99_ms: longest_ms(&cycles, tail_ms), ..delay(&cycles) },
-        drive_p99_ms: longest_ms(&cycles, tail_ms + processor_wait_ms),
+        flush: LatencySummary { p99_ms: time_weighted_quantile_ms(&cycles, tail_ms), ..summarize_latency(&cycles) },
+        drive_p99_ms: time_weighted_quantile_ms(&cycles, tail_ms + processor_wait_ms),
         followers: followers.collect(),
         under_replicated_partitions: first.under_replicated_partitions.max(last.under_replicated_partitions),
     })
 }
 
-fn delay(times: &Times) -> LatencySummary {
+fn summarize_latency(times: &Times) -> LatencySummary {
     let ms = |time: Option<Duration>| time.unwrap_or_default().as_secs_f64() * 1e3;
     // The typical time is the mean, capped at the p95. One long stall would dominate a plain mean, and a median would
     // miss a drive that is throttled in bursts.
     LatencySummary { typical_ms: ms(times.mean().min(times.quantile(0.95))), p99_ms: ms(times.quantile(0.99)) }
 }
 
-/// Returns the duration of the longest flush cycle, after leaving out the longest cycles that together took
-/// `ignored_ms`. This is a quantile weighted by time. A quantile by count would hide a stall, which is one cycle among
-/// thousands but delays every record that arrives meanwhile.
-fn longest_ms(cycles: &Times, mut ignored_ms: f64) -> f64 {
+/// Returns a quantile of the flush cycles' durations that is weighted by time: it leaves out the slowest cycles that
+/// together took `ignored_tail_ms`, and returns the duration of the slowest cycle that remains. A quantile by count
+/// would hide a stall, which is one cycle among thousands but delays every record that arrives meanwhile.
+fn time_weighted_quantile_ms(cycles: &Times, mut ignored_tail_ms: f64) -> f64 {
     for (bound_us, count) in cycles.buckets.iter().rev() {
         let bound_ms = *bound_us as f64 / 1e3;
-        ignored_ms -= bound_ms * *count as f64;
-        if ignored_ms < 0.0 {
+        ignored_tail_ms -= bound_ms * *count as f64;
+        if ignored_tail_ms < 0.0 {
             return bound_ms;
         }
     }
@@ -147,7 +149,7 @@ mod tests {
     fn a_stalled_flush_counts_unless_the_shard_lacked_a_processor() {
         for (waiting_ns, p99_ms) in [(0, 500.0), (500_000_000, 1.0)] {
             let [first, last] = readings(Some(waiting_ns));
-            let broker = usage_between(1, &first, &last).unwrap();
+            let broker = load_between(1, &first, &last).unwrap();
             assert_eq!([broker.flush.p99_ms, broker.drive_p99_ms], [500.0, p99_ms]);
             assert_eq!(broker.flushed_mb_per_s, 5.0);
         }
@@ -156,8 +158,8 @@ mod tests {
     #[test]
     fn a_missing_counter_or_a_restart_gives_no_figures() {
         let [first, mut last] = readings(None);
-        assert_eq!(usage_between(1, &first, &last).unwrap_err(), UnmeasuredReason::CountersMissing);
+        assert_eq!(load_between(1, &first, &last).unwrap_err(), UnmeasuredReason::CountersMissing);
         last.process_id = "another".to_owned();
-        assert_eq!(usage_between(1, &first, &last).unwrap_err(), UnmeasuredReason::Restarted);
+        assert_eq!(load_between(1, &first, &last).unwrap_err(), UnmeasuredReason::Restarted);
     }
 }

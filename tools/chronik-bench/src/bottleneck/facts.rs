@@ -9,7 +9,7 @@ use crate::options::{Acks, Mode, Options};
 
 /// If the consumers receive less than this fraction of the acknowledged records within the run, they count as having
 /// fallen behind the producers.
-const RECEIVED_FRACTION_MIN: f64 = 0.9;
+const CONSUMED_FRACTION_OF_ACKED_MIN: f64 = 0.9;
 
 /// All measurements of one run: of its clients, of the load generator's process and of the brokers.
 #[derive(Clone, Debug)]
@@ -42,20 +42,22 @@ pub(super) struct ClientMeasurements {
     /// How full the average batch was: the bytes of its record values, as a fraction of `--batch-bytes`.
     #[cfg_attr(test, serde(default))]
     pub batch_fill: f64,
-    /// The bytes of record values that the producers keep unacknowledged. `None` unless the run is a closed loop with
-    /// acknowledgements.
+    /// The total size of the record values that the producers keep in flight (`--concurrency` times the mean size).
+    /// `None` if the run has a fixed rate, or gets no acknowledgements.
     pub window_bytes: Option<f64>,
     /// How many requests all producers together may have in flight to one broker.
     pub requests_max: Option<f64>,
-    /// Whether the measured latency includes replication, as it does with acks=all and from end to end.
+    /// Whether the measured latency includes the wait for the followers. That is the case with acks=all, and in the
+    /// end-to-end mode, where consumers see a record only after it is replicated.
     pub awaits_followers: bool,
     /// Whether an additional consumer read old records during the run (`--backlog`).
     pub reads_backlog: bool,
-    /// Whether the producers of a closed loop were faster than the consumers. The run reports the consumers' rate.
+    /// Whether the run had no fixed rate, and its producers were faster than its consumers. The rate in the report is
+    /// then that of the consumers.
     #[cfg_attr(test, serde(default))]
     pub outruns_consumers: bool,
-    /// The pauses that the brokers imposed for quotas, as a share of each client's time. Pauses overlap, so the share
-    /// can exceed 1.
+    /// The throttle time that the brokers imposed for quotas, per producer, as a share of the run's duration. The share
+    /// can exceed 1, because the throttle times of concurrent requests overlap and are all added.
     pub throttled_share: f64,
     /// The rate at which the producers sent request bytes. `None` in the modes that do not count those bytes.
     pub sent_mb_per_s: Option<f64>,
@@ -122,11 +124,13 @@ pub(super) struct BrokerLoad {
     pub flushed_mb_per_s: f64,
     /// How long the broker took to answer a produce request.
     pub produce: LatencySummary,
-    /// The mean number of unanswered produce requests on the shard that had the most.
+    /// How many produce requests a shard had received and not yet answered, averaged over the run. The value is that of
+    /// the shard with the highest average.
     pub held_requests: f64,
     /// How long a flush cycle took. The p99 is weighted by time, not by the number of cycles.
     pub flush: LatencySummary,
-    /// The p99 of `flush`, without the slow cycles that the shards' waits for a processor can explain.
+    /// The p99 of the flush cycles that can be blamed on the drive. It is computed like `flush.p99_ms`, but also leaves
+    /// out as many of the slowest cycles as the shards' waits for a processor can account for.
     pub drive_p99_ms: f64,
     /// For each follower, by broker id: the time from an append on this broker until the follower has flushed it.
     pub followers: BTreeMap<i32, LatencySummary>,
@@ -171,7 +175,8 @@ impl ClientMeasurements {
         let traffic = figures.traffic.unwrap_or_default();
         let traffic_s = (options.warm_up().as_secs_f64() + figures.elapsed_s).max(1e-3);
         let batch_bytes = traffic.records_per_batch.unwrap_or(0.0) * options.mean_value_bytes();
-        let has_lag = (figures.messages as f64) < RECEIVED_FRACTION_MIN * figures.histograms.ack.count() as f64;
+        let has_lag =
+            (figures.messages as f64) < CONSUMED_FRACTION_OF_ACKED_MIN * figures.histograms.ack.count() as f64;
         Self {
             outcome,
             failed: figures.failed,
@@ -191,28 +196,29 @@ impl ClientMeasurements {
         }
     }
 
-    /// Whether a backlog's reader, or producers that outran the consumers, ran at full speed beside the measured
-    /// clients. Such clients can saturate a thread that does not limit the reported rate.
-    pub(super) fn has_unmeasured_clients_at_full_speed(&self) -> bool {
+    /// Whether clients whose rate the run does not report ran as fast as they could: the consumer of `--backlog`, or
+    /// producers that were faster than the consumers. These clients can saturate a thread that does not limit the
+    /// reported rate, so a saturated thread is then no proof of the bottleneck.
+    pub(super) fn has_unpaced_background_clients(&self) -> bool {
         self.reads_backlog || self.outruns_consumers
     }
 
-    /// Returns the p99 of `delay` if the run missed its p99 target, and otherwise the typical time, which explains a
-    /// rate.
-    pub(super) fn relevant_ms(&self, delay: LatencySummary) -> f64 {
-        if self.outcome == RunOutcome::MissedP99 { delay.p99_ms } else { delay.typical_ms }
+    /// Returns the figure of `latency` that matters for this run's verdict: the p99 if the run missed its p99 target,
+    /// and otherwise the typical time, because the typical time determines the throughput.
+    pub(super) fn p99_or_typical_ms(&self, latency: LatencySummary) -> f64 {
+        if self.outcome == RunOutcome::MissedP99 { latency.p99_ms } else { latency.typical_ms }
     }
 }
 
 impl ProcessUsage {
-    /// The thread that slept least, and its index.
-    pub(super) fn busiest(&self) -> (usize, ThreadUsage) {
+    /// Returns the index and the usage of the thread that slept least.
+    pub(super) fn busiest_thread(&self) -> (usize, ThreadUsage) {
         let threads = self.threads.iter().copied().enumerate();
-        threads.max_by(|a, b| a.1.awake_share().total_cmp(&b.1.awake_share())).unwrap_or_default()
+        threads.max_by(|a, b| a.1.runnable_share().total_cmp(&b.1.runnable_share())).unwrap_or_default()
     }
 
     /// Returns the sums of the shares of all threads, which can exceed 1.
-    pub(super) fn total(&self) -> ThreadUsage {
+    pub(super) fn sum_of_threads(&self) -> ThreadUsage {
         ThreadUsage {
             working: self.threads.iter().map(|thread| thread.working).sum(),
             waiting: self.threads.iter().map(|thread| thread.waiting).sum(),
@@ -222,20 +228,20 @@ impl ProcessUsage {
 
 impl ThreadUsage {
     /// The share of time in which the thread did not sleep: it worked, or waited for a processor.
-    pub(super) fn awake_share(self) -> f64 {
+    pub(super) fn runnable_share(self) -> f64 {
         self.working + self.waiting
     }
 }
 
 impl BrokerLoad {
     /// Whether the broker and the load generator may run on the same processor of the same machine.
-    pub(super) fn competes_with(&self, generator: &ProcessUsage) -> bool {
+    pub(super) fn shares_processors_with(&self, generator: &ProcessUsage) -> bool {
         self.is_local
             && self.process.allowed_processors.iter().any(|processor| generator.allowed_processors.contains(processor))
     }
 }
 
-/// Returns how much a counter grew from `first` to `last`, divided by `whole`.
-pub(super) fn growth_ratio(first: u64, last: u64, whole: u64) -> f64 {
-    last.saturating_sub(first) as f64 / whole.max(1) as f64
+/// Returns how much a counter grew between two readings, divided by `divisor` (such as the elapsed time).
+pub(super) fn growth_ratio(first_count: u64, last_count: u64, divisor: u64) -> f64 {
+    last_count.saturating_sub(first_count) as f64 / divisor.max(1) as f64
 }

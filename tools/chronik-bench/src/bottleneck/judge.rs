@@ -29,15 +29,16 @@ struct Suspect {
 }
 
 pub(super) fn judge(facts: &RunMeasurements) -> Verdict {
-    let mut verdict = Verdict { unknown: words::describe_unknown(facts), ..Verdict::default() };
-    let suspects = suspects(facts);
+    let mut verdict = Verdict { unknown: words::describe_unmeasured(facts), ..Verdict::default() };
+    let suspects = find_suspects(facts);
     let is_undisputed = |one: &Suspect| suspects.iter().all(|other| other.cause == one.cause);
     let lost_a_broker = facts
         .unmeasured_brokers
         .values()
         .any(|reason| matches!(reason, UnmeasuredReason::Restarted | UnmeasuredReason::NoAnswer));
-    // Failed records suggest a fault, which averages over the whole run do not show. The exception is a proven quota,
-    // under which records time out too.
+    // No bottleneck is named if records failed: failures suggest a fault, such as an outage, that averages over the
+    // whole run do not show. The exception is a run that is proven to be limited by a quota, because throttling alone
+    // makes records time out.
     let had_a_fault = facts.run.failed > 0 && !clients::quota_suspect(&facts.run).is_some_and(|quota| quota.is_proven);
 
     verdict.headline = if lost_a_broker {
@@ -56,7 +57,7 @@ pub(super) fn judge(facts: &RunMeasurements) -> Verdict {
         let names = Vec::from_iter(suspects.iter().map(|suspect| suspect.name.as_str()));
         format!("The evidence is unclear. Look first at {}.", names.join(", and at "))
     };
-    for line in suspects.into_iter().map(|suspect| suspect.evidence).chain(words::overview(facts)) {
+    for line in suspects.into_iter().map(|suspect| suspect.evidence).chain(words::general_evidence(facts)) {
         if !verdict.evidence.iter().any(|earlier| earlier.contains(&line)) {
             verdict.evidence.push(line);
         }
@@ -64,19 +65,19 @@ pub(super) fn judge(facts: &RunMeasurements) -> Verdict {
     verdict
 }
 
-fn suspects(facts: &RunMeasurements) -> Vec<Suspect> {
+fn find_suspects(facts: &RunMeasurements) -> Vec<Suspect> {
     let mut suspects = Vec::from_iter(clients::quota_suspect(&facts.run));
     if suspects.iter().any(|quota| quota.is_proven) {
         return suspects;
     }
-    suspects.extend(processors::suspects(facts));
+    suspects.extend(processors::cpu_suspects(facts));
     suspects.extend(waits::drive_suspect(facts));
     suspects.extend(waits::follower_suspect(facts));
     if suspects.is_empty() {
-        suspects.extend(clients::settings_suspect(facts));
+        suspects.extend(clients::generator_settings_suspect(facts));
     }
-    // A broker or load generator that was not measured may have been the real limit, so no cause in a broker is proven
-    // then.
+    // If a broker or the load generator was not measured, that process may have been the real limit. A suspect in a
+    // broker then does not count as proven.
     for suspect in suspects.iter_mut().filter(|suspect| suspect.cause != Cause::LoadGenerator) {
         suspect.is_proven &= is_everything_measured(facts);
     }
@@ -89,10 +90,10 @@ fn is_everything_measured(facts: &RunMeasurements) -> bool {
 
 /// Whether the brokers received clearly more produced bytes than this run has sent.
 fn has_other_producers(facts: &RunMeasurements) -> bool {
-    let taken: f64 = facts.brokers.iter().map(|broker| broker.produced_mb_per_s).sum();
-    facts.run.sent_mb_per_s.is_some_and(|sent| taken > 2.0 * sent + 0.1)
+    let received: f64 = facts.brokers.iter().map(|broker| broker.produced_mb_per_s).sum();
+    facts.run.sent_mb_per_s.is_some_and(|sent| received > 2.0 * sent + 0.1)
 }
 
-fn max_by_figure<T>(items: impl IntoIterator<Item = T>, figure: impl Fn(&T) -> f64) -> Option<T> {
-    items.into_iter().max_by(|a, b| figure(a).total_cmp(&figure(b)))
+fn max_by_f64<T>(items: impl IntoIterator<Item = T>, key: impl Fn(&T) -> f64) -> Option<T> {
+    items.into_iter().max_by(|a, b| key(a).total_cmp(&key(b)))
 }

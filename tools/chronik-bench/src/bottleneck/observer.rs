@@ -17,11 +17,13 @@ use crate::figures::Figures;
 use crate::load::Window;
 use crate::options::Options;
 
-/// The shortest time between two readings. The kernel counts idle time in ticks, so a shorter time would be imprecise.
+/// The shortest time between two readings of the counters. The kernel counts idle time in coarse ticks, so the usage
+/// over a shorter time would be imprecise.
 const READING_INTERVAL_NS_MIN: u64 = 500_000_000;
 const READING_INTERVAL_NS_MAX: u64 = 5_000_000_000;
-/// The last reading comes this long before the window ends, while the clients' threads still exist.
-const END_MARGIN_NS: u64 = 100_000_000;
+/// The last reading is taken this long before the measured time ends, because the clients' threads exit at the end, and
+/// their counters vanish with them.
+const LAST_READING_BEFORE_END_NS: u64 = 100_000_000;
 const LAST_READING_TIMEOUT: Duration = Duration::from_secs(1);
 
 type PendingUsage<T> = Receiver<Result<T, UnmeasuredReason>>;
@@ -33,25 +35,26 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    /// Returns at once. `addresses` has the `host:port` of each broker, by id.
+    /// Starts the threads that take readings during `window`, and does not wait for them. `addresses` has the
+    /// `host:port` of each broker, by id.
     pub(crate) fn start(options: &Options, addresses: &BTreeMap<i32, String>, window: Window) -> Self {
         let generator = ObserverThread::start(window, |schedule| {
-            let [first, last] =
-                schedule.first_and_last(|| generator::read().ok_or(UnmeasuredReason::CountersMissing))?;
+            let [first, last] = schedule
+                .first_and_last_reading(|| generator::read_cpu_counters().ok_or(UnmeasuredReason::CountersMissing))?;
             Ok(generator::usage_between(&first, &last))
         });
         let brokers = addresses.clone().into_iter().map(|(id, address)| {
             let login = options.login();
             let watch = ObserverThread::start(window, move |schedule| {
                 let mut wire = brokers::connect(&address, &login)?;
-                let [first, last] = schedule.first_and_last(|| {
+                let [first, last] = schedule.first_and_last_reading(|| {
                     brokers::read_counters(&mut wire).or_else(|_| {
                         // The broker may have closed the connection for being idle, or have restarted.
                         wire = brokers::connect(&address, &login)?;
                         brokers::read_counters(&mut wire)
                     })
                 })?;
-                brokers::usage_between(id, &first, &last)
+                brokers::load_between(id, &first, &last)
             });
             (id, watch)
         });
@@ -77,12 +80,12 @@ impl StoppedObserver {
         let deadline = Instant::now() + LAST_READING_TIMEOUT;
         let mut facts = RunMeasurements {
             run: ClientMeasurements::new(options, &figures),
-            generator: receive(&self.generator, deadline).ok(),
+            generator: await_usage(&self.generator, deadline).ok(),
             brokers: Vec::new(),
             unmeasured_brokers: BTreeMap::new(),
         };
-        for (id, result) in self.brokers {
-            match receive(&result, deadline) {
+        for (id, usage) in self.brokers {
+            match await_usage(&usage, deadline) {
                 Ok(broker) => facts.brokers.push(broker),
                 Err(reason) => facts.unmeasured_brokers.extend([(id, reason)]),
             }
@@ -94,8 +97,8 @@ impl StoppedObserver {
 /// The handle of a thread that takes readings of one broker or of this process. Dropping the handle stops the thread.
 struct ObserverThread<T> {
     /// Nothing is ever sent: the thread stops when this sender is dropped.
-    running: Sender<Infallible>,
-    result: PendingUsage<T>,
+    stop_on_drop: Sender<Infallible>,
+    usage: PendingUsage<T>,
 }
 
 impl<T: Send + 'static> ObserverThread<T> {
@@ -103,31 +106,31 @@ impl<T: Send + 'static> ObserverThread<T> {
         window: Window,
         observe: impl FnOnce(ReadingSchedule) -> Result<T, UnmeasuredReason> + Send + 'static,
     ) -> Self {
-        let (running, stopped) = channel();
-        let (report, result) = channel();
-        std::thread::spawn(move || report.send(observe(ReadingSchedule { window, stopped })));
-        Self { running, result }
+        let (stop_on_drop, stop_signal) = channel();
+        let (report, usage) = channel();
+        std::thread::spawn(move || report.send(observe(ReadingSchedule { window, stop_signal })));
+        Self { stop_on_drop, usage }
     }
 
     fn stop(self) -> PendingUsage<T> {
-        drop(self.running);
-        self.result
+        drop(self.stop_on_drop);
+        self.usage
     }
 }
 
-fn receive<T>(result: &PendingUsage<T>, deadline: Instant) -> Result<T, UnmeasuredReason> {
-    result.recv_timeout(deadline.saturating_duration_since(Instant::now())).unwrap_or(Err(UnmeasuredReason::NoAnswer))
+fn await_usage<T>(usage: &PendingUsage<T>, deadline: Instant) -> Result<T, UnmeasuredReason> {
+    usage.recv_timeout(deadline.saturating_duration_since(Instant::now())).unwrap_or(Err(UnmeasuredReason::NoAnswer))
 }
 
 /// Tells an observing thread when to take its readings, and when to stop.
 struct ReadingSchedule {
     window: Window,
-    stopped: Receiver<Infallible>,
+    stop_signal: Receiver<Infallible>,
 }
 
 impl ReadingSchedule {
     /// Calls `read` repeatedly during the measured time, and returns the first and the last reading.
-    fn first_and_last<T>(
+    fn first_and_last_reading<T>(
         &self,
         mut read: impl FnMut() -> Result<T, UnmeasuredReason>,
     ) -> Result<[T; 2], UnmeasuredReason> {
@@ -135,9 +138,9 @@ impl ReadingSchedule {
             return Err(UnmeasuredReason::TooShort);
         }
         let first = read()?;
-        let first_ns = now_ns();
+        let first_reading_ns = now_ns();
         let mut last = None;
-        while next_reading_ns(self.window, first_ns, now_ns()).is_some_and(|due_ns| self.sleep_until(due_ns)) {
+        while next_reading_ns(self.window, first_reading_ns, now_ns()).is_some_and(|due_ns| self.sleep_until(due_ns)) {
             last = Some(read()?);
         }
         Ok([first, last.ok_or(UnmeasuredReason::TooShort)?])
@@ -146,15 +149,15 @@ impl ReadingSchedule {
     /// Sleeps until `due_ns`. Returns false if the run ends first.
     fn sleep_until(&self, due_ns: u64) -> bool {
         let time = Duration::from_nanos(due_ns.saturating_sub(now_ns()));
-        self.stopped.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
+        self.stop_signal.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
     }
 }
 
 /// Returns when the next reading is due, or `None` if no more readings fit into the window.
-fn next_reading_ns(window: Window, first_ns: u64, now_ns: u64) -> Option<u64> {
-    let last_ns = window.until_ns.saturating_sub(END_MARGIN_NS);
-    let gap_ns = ((now_ns - first_ns) / 2).clamp(READING_INTERVAL_NS_MIN, READING_INTERVAL_NS_MAX);
-    (now_ns < last_ns && first_ns + READING_INTERVAL_NS_MIN <= last_ns).then(|| last_ns.min(now_ns + gap_ns))
+fn next_reading_ns(window: Window, first_reading_ns: u64, now_ns: u64) -> Option<u64> {
+    let last_ns = window.until_ns.saturating_sub(LAST_READING_BEFORE_END_NS);
+    let gap_ns = ((now_ns - first_reading_ns) / 2).clamp(READING_INTERVAL_NS_MIN, READING_INTERVAL_NS_MAX);
+    (now_ns < last_ns && first_reading_ns + READING_INTERVAL_NS_MIN <= last_ns).then(|| last_ns.min(now_ns + gap_ns))
 }
 
 #[cfg(test)]

@@ -21,11 +21,12 @@ use crate::clock::{nanoseconds, now_ns};
 use crate::sys::{self, Ready};
 
 const SLICES_MAX: usize = 64;
-/// The size of the buffer that a thread lends to [`Connection::on_ready`].
-pub(crate) const SCRATCH_BYTES: usize = 256 << 10;
+/// The size of the buffer into which [`Connection::on_ready`] reads from the socket. Several connections share one
+/// buffer.
+pub(crate) const READ_BUFFER_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
-pub(crate) struct InFlight<Kind> {
+pub(crate) struct InFlightRequest<Kind> {
     pub correlation_id: i32,
     /// When the request was due: its latency counts from here.
     pub due_ns: u64,
@@ -39,7 +40,7 @@ pub(crate) struct InFlight<Kind> {
 pub(crate) struct Connection<Kind> {
     stream: Stream,
     /// The requests that are awaiting a response, oldest first.
-    pub in_flight: VecDeque<InFlight<Kind>>,
+    pub in_flight: VecDeque<InFlightRequest<Kind>>,
     output: VecDeque<Bytes>,
     /// Whether the socket's send buffer is full; reset when the socket is writable again.
     full: bool,
@@ -72,11 +73,12 @@ impl<Kind> Connection<Kind> {
     pub(crate) fn queue(&mut self, pieces: Vec<Bytes>, correlation_id: i32, due_ns: u64, kind: Kind) {
         self.queued_position += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
         self.output.extend(pieces);
-        self.in_flight.push_back(InFlight { correlation_id, due_ns, kind, end_position: self.queued_position });
+        self.in_flight.push_back(InFlightRequest { correlation_id, due_ns, kind, end_position: self.queued_position });
     }
 
-    /// Queues a request that is due now, and returns its size. `version` must be one that has the request's fields.
-    pub(crate) fn send<R: Request>(&mut self, request: &R, version: i16, kind: Kind) -> u64 {
+    /// Encodes a request and queues it for writing. Returns its encoded size in bytes. The request's latency counts
+    /// from now. Panics if the request cannot be encoded in `version`.
+    pub(crate) fn queue_request<R: Request>(&mut self, request: &R, version: i16, kind: Kind) -> u64 {
         let correlation_id = self.next_correlation_id();
         let frame = wire::encode(request, version, correlation_id, CLIENT_ID).expect("the version fits the request");
         let bytes = frame.len() as u64;
@@ -90,8 +92,9 @@ impl<Kind> Connection<Kind> {
         self.in_flight.len() < in_flight_max && !self.stream.is_expiring()
     }
 
-    /// Whether the oldest unanswered request was due more than `timeout` ago.
-    pub(crate) fn is_overdue(&self, now_ns: u64, timeout: Duration) -> bool {
+    /// Whether the oldest unanswered request has waited for more than `timeout`, counted from the time at which it was
+    /// due to be sent.
+    pub(crate) fn has_overdue_request(&self, now_ns: u64, timeout: Duration) -> bool {
         self.in_flight.front().is_some_and(|request| request.due_ns + nanoseconds(timeout) < now_ns)
     }
 
@@ -120,10 +123,11 @@ impl<Kind> Connection<Kind> {
         Ok(())
     }
 
-    /// Notes that the socket is writable again, and reads what has arrived.
-    pub(crate) fn on_ready(&mut self, ready: &Ready, scratch: &mut [u8]) -> Result<()> {
+    /// Handles the result of a poll: lets writing continue if the socket is writable, and reads the bytes that have
+    /// arrived if it is readable.
+    pub(crate) fn on_ready(&mut self, ready: &Ready, read_buffer: &mut [u8]) -> Result<()> {
         self.full &= !ready.write;
-        if ready.read { self.read(scratch) } else { Ok(()) }
+        if ready.read { self.read_available(read_buffer) } else { Ok(()) }
     }
 
     fn on_written(&mut self, mut written: usize) {
@@ -138,14 +142,14 @@ impl<Kind> Connection<Kind> {
         }
     }
 
-    fn read(&mut self, scratch: &mut [u8]) -> Result<()> {
+    fn read_available(&mut self, read_buffer: &mut [u8]) -> Result<()> {
         loop {
-            match self.stream.read(scratch) {
+            match self.stream.read(read_buffer) {
                 Ok(0) => bail!("the broker closed the connection"),
                 Ok(read) => {
-                    self.input.extend_from_slice(&scratch[..read]);
+                    self.input.extend_from_slice(&read_buffer[..read]);
                     // TLS returns a record at a time, and may hold more although the socket is empty.
-                    if read < scratch.len() && !self.stream.is_encrypted() {
+                    if read < read_buffer.len() && !self.stream.is_encrypted() {
                         return Ok(());
                     }
                 }
@@ -157,7 +161,7 @@ impl<Kind> Connection<Kind> {
     }
 
     /// Returns the next complete response, with the request that it answers.
-    pub(crate) fn next_answer(&mut self) -> Result<Option<(InFlight<Kind>, Bytes)>> {
+    pub(crate) fn next_answer(&mut self) -> Result<Option<(InFlightRequest<Kind>, Bytes)>> {
         let Some(prefix) = self.input.first_chunk::<4>() else { return Ok(None) };
         let length = wire::frame_length(*prefix)?;
         if self.input.len() < 4 + length {
@@ -176,7 +180,7 @@ impl<Kind> Connection<Kind> {
     }
 
     /// For acks=0: returns the oldest request, if it is completely written.
-    pub(crate) fn next_written(&mut self) -> Option<InFlight<Kind>> {
+    pub(crate) fn pop_written_request(&mut self) -> Option<InFlightRequest<Kind>> {
         let is_written = self.in_flight.front().is_some_and(|request| request.end_position <= self.written_position);
         if is_written && (self.in_flight.len() > 1 || !self.stream.has_unsent()) {
             self.in_flight.pop_front()

@@ -13,10 +13,11 @@ use crate::options::ClientKind;
 use crate::traffic::Traffic;
 
 /// How long a poll waits for records, after which its thread checks whether the run is over.
-pub(super) const POLL_TIME: Duration = Duration::from_millis(100);
-/// If a consumer of a fixed range of offsets receives no record for this long, the rest of the range counts as
-/// unreadable.
-pub(crate) const STALL_MAX: Duration = Duration::from_secs(30);
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a consumer waits for a silent broker. A consumer of a fixed range of offsets that receives no record for
+/// this long gives up the rest of the range. The Java-like consumer also drops a connection whose request has been
+/// unanswered for this long.
+pub(crate) const BROKER_SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The offsets to read, by partition. A range that ends at `i64::MAX` has no end: the consumer keeps reading what the
 /// producers append.
@@ -44,12 +45,13 @@ pub(crate) struct ReceivedRecord<'a> {
 }
 
 pub(crate) trait Consumer: Send {
-    /// Waits briefly for records, and passes each to `on_record`. An error is returned as the name under which the
-    /// report counts it. The consumer can be polled again after an error.
+    /// Waits briefly for records, and passes each to `on_record`. The `Err` is the error's name, such as
+    /// `TopicAuthorizationFailed`, by which the report counts errors. The consumer can be polled again after an error.
     fn poll(&mut self, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> Result<(), String>;
 
-    /// The number of partitions that the consumer has, and has not read to the end of their range.
-    fn partitions(&self) -> usize;
+    /// The number of partitions that are assigned to the consumer, without those whose range of offsets it has read
+    /// completely.
+    fn unfinished_partition_count(&self) -> usize;
 
     /// Leaves the consumer's group, if it has one, and returns the consumer's counts of requests and bytes.
     fn close(self: Box<Self>) -> Traffic;
@@ -58,17 +60,19 @@ pub(crate) trait Consumer: Send {
 /// Creates a consumer of the kind that `--client` selects. It fetches nothing before its first poll.
 pub(crate) fn connect(plan: &Arc<Plan>, assignment: Assignment) -> Result<Box<dyn Consumer>> {
     Ok(match plan.options.client {
-        ClientKind::JavaLike => Box::new(java_like::Reader::connect(plan, assignment)?),
-        ClientKind::Librdkafka | ClientKind::Raw => Box::new(librdkafka::Reader::connect(plan, assignment)?),
+        ClientKind::JavaLike => Box::new(java_like::JavaLikeConsumer::connect(plan, assignment)?),
+        ClientKind::Librdkafka | ClientKind::Raw => {
+            Box::new(librdkafka::LibrdkafkaConsumer::connect(plan, assignment)?)
+        }
     })
 }
 
-/// Assigns the partitions to `consumers` consumers round-robin, each with its range of offsets. Empty ranges are left
-/// out.
-pub(crate) fn assign_round_robin(start_offsets: &[i64], end_offsets: &[i64], consumers: u32) -> Vec<Assignment> {
+/// Assigns the partitions to the consumers round-robin, each with its range of offsets. Empty ranges are left out.
+pub(crate) fn assign_round_robin(start_offsets: &[i64], end_offsets: &[i64], consumer_count: u32) -> Vec<Assignment> {
     let ranges = (0..).zip(start_offsets.iter().zip(end_offsets).map(|(start, end)| *start..*end));
-    let of_consumer = |first| ranges.clone().skip(first).step_by(consumers as usize).filter(|(_, it)| !it.is_empty());
-    (0..consumers as usize).map(|consumer| Assignment::Fixed(of_consumer(consumer).collect())).collect()
+    let of_consumer =
+        |first| ranges.clone().skip(first).step_by(consumer_count as usize).filter(|(_, it)| !it.is_empty());
+    (0..consumer_count as usize).map(|consumer| Assignment::Fixed(of_consumer(consumer).collect())).collect()
 }
 
 impl Group {
@@ -82,7 +86,7 @@ impl Group {
 
     /// Notes that a member has received `record`. Returns false if the group has received it before, as happens after a
     /// rebalance.
-    pub(crate) fn accept(&self, record: &ReceivedRecord<'_>) -> bool {
+    pub(crate) fn advance_if_new(&self, record: &ReceivedRecord<'_>) -> bool {
         self.next_offsets[record.partition as usize].fetch_max(record.offset + 1, Ordering::Relaxed) <= record.offset
     }
 }

@@ -14,8 +14,8 @@ mod membership;
 mod produce;
 mod session;
 
-pub(super) use consume::Reader;
-pub(crate) use produce::{Producers, outstanding_max};
+pub(super) use consume::JavaLikeConsumer;
+pub(crate) use produce::{Producers, outstanding_records_max};
 
-/// Java's `retry.backoff.ms`.
-const BACKOFF_NS: u64 = 100_000_000;
+/// The pause before a failed request is retried: the default of `retry.backoff.ms` in Java's client.
+const RETRY_BACKOFF_NS: u64 = 100_000_000;

@@ -26,11 +26,11 @@ use kafka_client::wire;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest};
 
 use self::batch::Batch;
-use self::lane::Lane;
+use self::lane::BrokerConnection;
 use self::request::Produce;
 use self::routes::Routes;
-use super::connection::{Connection, SCRATCH_BYTES};
-use super::{Plan, SenderOutcome, count_unsent};
+use super::connection::{Connection, READ_BUFFER_BYTES};
+use super::{Plan, SenderOutcome, count_unsent_records};
 use crate::audit::Ledger;
 use crate::client::{CLIENT_ID, bootstrap};
 use crate::clock::{nanoseconds, now_ns, unix_ms};
@@ -46,12 +46,12 @@ const BATCHES_BYTES: u64 = 32 << 20;
 /// Pause in sending after a failure.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Maximum time to wait for socket events before checking again whether a request is due.
-const WAIT_NS_MAX: u64 = 20_000_000;
-/// Number of lane ids reserved for each thread. Every connection gets a new id, even when it replaces a failed one.
-const LANES_PER_THREAD: u32 = 1 << 20;
+const SOCKET_WAIT_NS_MAX: u64 = 20_000_000;
+/// Number of audit ids reserved for each thread. Every connection gets a new id, even when it replaces a failed one.
+const AUDIT_IDS_PER_THREAD: u32 = 1 << 20;
 
 /// Number of distinct values in a run of the raw client: one for each record of each distinct batch.
-pub(crate) fn bodies(options: &Options) -> u64 {
+pub(crate) fn distinct_value_count(options: &Options) -> u64 {
     distinct_batches(options) * u64::from(options.batch_records)
 }
 
@@ -66,15 +66,14 @@ pub(crate) struct Client {
     probe: BytesMut,
     batches: Vec<Batch>,
     routes: Routes,
-    lanes: Vec<Lane>,
-    /// Round-robin cursor for each broker: the index in `lanes` at which to start looking for a usable
-    /// connection.
-    turns: BTreeMap<i32, usize>,
-    lane_ids: Range<u32>,
-    scratch: Vec<u8>,
+    connections: Vec<BrokerConnection>,
+    /// For each broker, the index in `connections` at which the round-robin search for a usable connection starts.
+    next_index_by_broker: BTreeMap<i32, usize>,
+    unused_audit_ids: Range<u32>,
+    read_buffer: Vec<u8>,
     in_flight_max: usize,
     /// Number of records that are awaiting a response. A probe request counts as one record.
-    outstanding: u64,
+    outstanding_records: u64,
     paused_until_ns: u64,
     /// Whether the client must look up the leaders again and reopen lost connections.
     stale: bool,
@@ -101,31 +100,36 @@ impl Client {
             probe: wire::encode(&ApiVersionsRequest::default(), 0, 0, CLIENT_ID)?,
             batches: encode_batches(plan),
             routes: Routes::new(&plan.topics.leaders, options.partitions_per_request),
-            lanes: Vec::new(),
-            turns: BTreeMap::new(),
-            lane_ids: thread * LANES_PER_THREAD..(thread + 1) * LANES_PER_THREAD,
-            scratch: vec![0; SCRATCH_BYTES],
+            connections: Vec::new(),
+            next_index_by_broker: BTreeMap::new(),
+            unused_audit_ids: thread * AUDIT_IDS_PER_THREAD..(thread + 1) * AUDIT_IDS_PER_THREAD,
+            read_buffer: vec![0; READ_BUFFER_BYTES],
             in_flight_max: options.in_flight.map_or(usize::MAX, |requests| requests as usize),
-            outstanding: 0,
+            outstanding_records: 0,
             paused_until_ns: 0,
             stale: false,
             ledger: Ledger::default(),
             traffic: Traffic::default(),
         };
         client.routes.start_at(thread as usize);
-        client.connect_missing(&plan.topics)?;
+        client.open_missing_connections(&plan.topics)?;
         Ok(client)
     }
 
-    fn connect_missing(&mut self, topic: &Topics) -> Result<()> {
+    fn open_missing_connections(&mut self, topic: &Topics) -> Result<()> {
         for broker in topic.leaders.iter().collect::<BTreeSet<_>>() {
             let address = topic.brokers.get(broker).context("a leader without an address")?;
-            let have = self.lanes.iter().filter(|lane| lane.broker == *broker).count();
+            let have = self.connections.iter().filter(|it| it.broker == *broker).count();
             for _ in have..self.plan.options.connections as usize {
-                let id = self.lane_ids.next().context("connected too often")?;
+                let audit_id = self.unused_audit_ids.next().context("connected too often")?;
                 let stream = wire::secure(address, wire::CONNECT_TIMEOUT, CLIENT_ID, &self.plan.options.login())?;
-                let sequences = vec![0; self.plan.topics.partitions() as usize];
-                self.lanes.push(Lane { connection: Connection::new(stream)?, broker: *broker, id, sequences });
+                let next_audit_sequences = vec![0; self.plan.topics.partitions() as usize];
+                self.connections.push(BrokerConnection {
+                    connection: Connection::new(stream)?,
+                    broker: *broker,
+                    audit_id,
+                    next_audit_sequences,
+                });
             }
         }
         Ok(())
@@ -138,17 +142,17 @@ impl Client {
             let timeout_ns = match self.send_due(&mut load, recorder) {
                 Step::Done => break now_ns(),
                 Step::Send { .. } => 0,
-                Step::AwaitTime(at_ns) => at_ns.saturating_sub(now_ns()).min(WAIT_NS_MAX),
-                Step::AwaitAnswer => WAIT_NS_MAX,
+                Step::AwaitTime(at_ns) => at_ns.saturating_sub(now_ns()).min(SOCKET_WAIT_NS_MAX),
+                Step::AwaitAnswer => SOCKET_WAIT_NS_MAX,
             };
-            self.exchange(timeout_ns, recorder)?;
+            self.send_and_receive(timeout_ns, recorder)?;
             if self.stale && now_ns() >= self.paused_until_ns {
                 self.refresh();
             }
         };
         let deadline_ns = self.plan.drain_deadline_ns();
-        while self.lanes.iter().any(|lane| !lane.connection.in_flight.is_empty()) && now_ns() < deadline_ns {
-            self.exchange(WAIT_NS_MAX, recorder)?;
+        while self.connections.iter().any(|it| !it.connection.in_flight.is_empty()) && now_ns() < deadline_ns {
+            self.send_and_receive(SOCKET_WAIT_NS_MAX, recorder)?;
         }
         self.close(&load, recorder);
         Ok(SenderOutcome { ledger: self.ledger, traffic: self.traffic, stopped_ns })
@@ -156,48 +160,48 @@ impl Client {
 
     /// At the end of the run, counts unanswered requests as failures, and the open loop's remaining records as unsent.
     fn close(&mut self, load: &Load, recorder: &SharedRecorder) {
-        for place in (0..self.lanes.len()).rev() {
-            self.give_up(place, "NotAnswered", recorder);
+        for connection_index in (0..self.connections.len()).rev() {
+            self.give_up(connection_index, "NotAnswered", recorder);
         }
-        count_unsent(load, recorder);
+        count_unsent_records(load, recorder);
     }
 
     /// Writes queued requests, waits for the sockets, and reads answers. Connections that fail are dropped.
-    fn exchange(&mut self, timeout_ns: u64, recorder: &SharedRecorder) -> Result<()> {
+    fn send_and_receive(&mut self, timeout_ns: u64, recorder: &SharedRecorder) -> Result<()> {
         interrupt::check()?;
-        for place in (0..self.lanes.len()).rev() {
-            if let Err(error) = self.lanes[place].connection.write() {
-                self.on_connection_error(place, &error, recorder);
+        for connection_index in (0..self.connections.len()).rev() {
+            if let Err(error) = self.connections[connection_index].connection.write() {
+                self.on_connection_error(connection_index, &error, recorder);
             }
         }
         let unanswered = self.plan.options.acks == Acks::None;
         let timeout_ns = if unanswered && self.take_written(recorder) { 0 } else { timeout_ns };
-        let interests = self.lanes.iter().map(|lane| lane.connection.interest()).collect();
+        let interests = self.connections.iter().map(|it| it.connection.interest()).collect();
         let sockets = sys::wait(interests, timeout_ns).context("cannot wait for sockets")?;
         // Goes backwards, because dropping a connection shifts the indexes of those after it.
-        for (place, ready) in sockets.into_iter().enumerate().rev() {
+        for (connection_index, ready) in sockets.into_iter().enumerate().rev() {
             if (ready.read || ready.write)
-                && let Err(error) = self.receive(place, &ready, recorder)
+                && let Err(error) = self.receive(connection_index, &ready, recorder)
             {
-                self.on_connection_error(place, &error, recorder);
+                self.on_connection_error(connection_index, &error, recorder);
             }
         }
         Ok(())
     }
 
-    fn on_connection_error(&mut self, place: usize, error: &anyhow::Error, recorder: &SharedRecorder) {
-        eprintln!("chronik-bench: raw connection to broker {}: {error:#}", self.lanes[place].broker);
-        self.give_up(place, "ConnectionLost", recorder);
+    fn on_connection_error(&mut self, connection_index: usize, error: &anyhow::Error, recorder: &SharedRecorder) {
+        eprintln!("chronik-bench: raw connection to broker {}: {error:#}", self.connections[connection_index].broker);
+        self.give_up(connection_index, "ConnectionLost", recorder);
         self.pause();
     }
 
     /// Drops a connection; its unanswered records count as failures with this `code`.
-    fn give_up(&mut self, place: usize, code: &str, recorder: &SharedRecorder) {
-        let connection = self.lanes.remove(place).connection;
+    fn give_up(&mut self, connection_index: usize, code: &str, recorder: &SharedRecorder) {
+        let connection = self.connections.remove(connection_index).connection;
         for request in &connection.in_flight {
-            self.outstanding -= request.kind.outstanding();
-            if request.kind.records() > 0 {
-                recorder.lock().on_failure(code, request.kind.records());
+            self.outstanding_records -= request.kind.record_count_or_one();
+            if request.kind.record_count() > 0 {
+                recorder.lock().on_failure(code, request.kind.record_count());
             }
         }
     }
@@ -218,7 +222,7 @@ impl Client {
             .filter(|topic| topic.all_have_leaders() && topic.partitions() == self.plan.topics.partitions());
         let connected = found.is_some_and(|topic| {
             self.routes = Routes::new(&topic.leaders, self.plan.options.partitions_per_request);
-            self.connect_missing(&topic).is_ok()
+            self.open_missing_connections(&topic).is_ok()
         });
         self.stale = !connected;
         if self.stale {
@@ -232,7 +236,7 @@ fn encode_batches(plan: &Plan) -> Vec<Batch> {
     let timestamp_ms = unix_ms();
     let encode = |batch: u64| {
         let values: Vec<&[u8]> =
-            (batch * per_batch..(batch + 1) * per_batch).map(|record| plan.payloads.body(record)).collect();
+            (batch * per_batch..(batch + 1) * per_batch).map(|record| plan.payloads.value_template(record)).collect();
         Batch::encode(values.into_iter(), timestamp_ms)
     };
     (0..distinct_batches(&plan.options)).map(encode).collect()

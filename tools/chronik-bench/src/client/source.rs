@@ -20,30 +20,34 @@ pub(super) const RECORD_OVERHEAD_BYTES: usize = 12;
 
 /// Generates the records of one producer.
 pub(super) struct RecordGenerator {
-    /// The producer's number, by which the audit tells the producers' streams of records apart.
-    pub lane: u32,
+    /// The producer's number is written into each record's value (`Identity::lane`), so that `--audit` can check the
+    /// order of each producer's records.
+    pub producer_number: u32,
     topics: Vec<TopicCursor>,
-    next_topic: usize,
+    last_topic_index: usize,
     random: SmallRng,
 }
 
-/// The position of a producer in one of its topics.
+/// A producer's state for one topic: which partition gets its next record, and that record's sequence number.
 struct TopicCursor {
-    /// The topic's partitions, in the numbering that runs across all topics of the run.
+    /// The numbers of this topic's partitions. The benchmark numbers the partitions of all its topics consecutively, so
+    /// only the first topic's range starts at 0.
     partitions: Range<u32>,
-    /// For each partition, the audit's sequence number of the next record.
-    sequences: Vec<u64>,
+    /// For each partition, the sequence number of this producer's next record. `--audit` uses these numbers to find
+    /// lost, repeated and reordered records.
+    next_audit_sequences: Vec<u64>,
     /// The index, within the topic, of the partition that gets the next record without a key.
-    index: u32,
-    /// The bytes of records since `index` last changed. The sticky partitioner moves on when they fill a batch.
-    sticky_bytes: u64,
+    keyless_partition_index: u32,
+    /// The bytes of the records that were generated since `keyless_partition_index` last changed. The sticky
+    /// partitioner moves on to the next partition when these bytes fill a batch.
+    sticky_partition_bytes: u64,
 }
 
 /// A generated record. Each thread reuses one `Record`, to avoid allocations.
 #[derive(Default)]
 pub(super) struct Record {
     pub partition: u32,
-    pub sequence: u64,
+    pub audit_sequence: u64,
     pub due_ns: u64,
     /// The record's key, which is empty if the record has no key.
     pub key: Vec<u8>,
@@ -63,45 +67,47 @@ impl RecordGenerator {
         let topic_stride = greatest_common_divisor(options.producers(), options.topics);
         let cursor = |topic| TopicCursor {
             partitions: topic * partitions_per_topic..(topic + 1) * partitions_per_topic,
-            sequences: vec![0; partitions_per_topic as usize],
-            index: producer % partitions_per_topic,
-            sticky_bytes: 0,
+            next_audit_sequences: vec![0; partitions_per_topic as usize],
+            keyless_partition_index: producer % partitions_per_topic,
+            sticky_partition_bytes: 0,
         };
         let topics = (producer % topic_stride..options.topics).step_by(topic_stride as usize).map(cursor).collect();
         let random = SmallRng::seed_from_u64(options.seed.rotate_left(32) ^ u64::from(producer));
-        Self { lane: producer, topics, next_topic: 0, random }
+        Self { producer_number: producer, topics, last_topic_index: 0, random }
     }
 
     /// The partitions of each topic that this producer writes to.
-    pub(super) fn partitions(&self) -> impl Iterator<Item = Range<u32>> {
+    pub(super) fn partition_ranges(&self) -> impl Iterator<Item = Range<u32>> {
         self.topics.iter().map(|topic| topic.partitions.clone())
     }
 
     /// Overwrites `record` with the producer's next record.
-    pub(super) fn fill(&mut self, plan: &Plan, due_ns: u64, record: &mut Record) {
+    pub(super) fn generate_into(&mut self, plan: &Plan, due_ns: u64, record: &mut Record) {
         let options = &plan.options;
-        self.next_topic = (self.next_topic + 1) % self.topics.len();
-        let topic = &mut self.topics[self.next_topic];
-        let count = topic.sequences.len() as u32;
-        if let Some(keys) = options.keys {
+        self.last_topic_index = (self.last_topic_index + 1) % self.topics.len();
+        let topic = &mut self.topics[self.last_topic_index];
+        let count = topic.next_audit_sequences.len() as u32;
+        if let Some(key_count) = options.keys {
             record.key.clear();
-            write!(record.key, "{}", zipf(keys, options.key_skew, &mut self.random)).expect("memory takes every write");
+            write!(record.key, "{}", draw_zipf_key(key_count, options.key_skew, &mut self.random))
+                .expect("memory takes every write");
         }
-        let index = record.key().map_or(topic.index, |key| kafka_client::partition_of_key(key, count));
+        let index =
+            record.key().map_or(topic.keyless_partition_index, |key| kafka_client::partition_of_key(key, count));
         record.partition = topic.partitions.start + index;
-        record.sequence = topic.sequences[index as usize];
+        record.audit_sequence = topic.next_audit_sequences[index as usize];
         record.due_ns = due_ns;
-        topic.sequences[index as usize] += 1;
-        let Record { partition, sequence, .. } = *record;
-        plan.payloads
-            .fill(&Identity { run: plan.run, partition, lane: self.lane, sequence, due_ns }, &mut record.value);
+        topic.next_audit_sequences[index as usize] += 1;
+        let Record { partition, audit_sequence: sequence, .. } = *record;
+        let identity = Identity { run: plan.run, partition, lane: self.producer_number, sequence, due_ns };
+        plan.payloads.fill(&identity, &mut record.value);
 
         let bytes = (record.value.len() + RECORD_OVERHEAD_BYTES) as u64;
-        topic.sticky_bytes += bytes;
-        let has_room = topic.sticky_bytes + bytes <= options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES);
+        topic.sticky_partition_bytes += bytes;
+        let has_room = topic.sticky_partition_bytes + bytes <= options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES);
         if options.partitioner == Partitioner::RoundRobin || !has_room {
-            topic.index = (topic.index + 1) % count;
-            topic.sticky_bytes = 0;
+            topic.keyless_partition_index = (topic.keyless_partition_index + 1) % count;
+            topic.sticky_partition_bytes = 0;
         }
     }
 }
@@ -112,9 +118,9 @@ fn greatest_common_divisor(one: u32, other: u32) -> u32 {
 
 /// Draws a number `k` from 1 to `keys` with a probability proportional to `k^-skew` (Zipf's law). It uses
 /// rejection-inversion sampling, which needs no table of the keys.
-fn zipf(keys: u64, skew: f64, random: &mut SmallRng) -> u64 {
+fn draw_zipf_key(key_count: u64, skew: f64, random: &mut SmallRng) -> u64 {
     if skew == 0.0 {
-        return random.random_range(1..=keys);
+        return random.random_range(1..=key_count);
     }
     let power = 1.0 - skew;
     let is_harmonic = power.abs() < 1e-6;
@@ -122,8 +128,8 @@ fn zipf(keys: u64, skew: f64, random: &mut SmallRng) -> u64 {
     let area = |x: f64| if is_harmonic { x.ln() } else { x.powf(power) / power };
     let inverse = |area: f64| if is_harmonic { area.exp() } else { (area * power).powf(1.0 / power) };
     loop {
-        let drawn = random.random_range(area(1.5) - 1.0..area(keys as f64 + 0.5));
-        let key = inverse(drawn).round().clamp(1.0, keys as f64);
+        let drawn = random.random_range(area(1.5) - 1.0..area(key_count as f64 + 0.5));
+        let key = inverse(drawn).round().clamp(1.0, key_count as f64);
         if drawn >= area(key + 0.5) - key.powf(-skew) {
             return key as u64;
         }
@@ -145,7 +151,7 @@ mod tests {
             let mut source = RecordGenerator::new(&plan, producer);
             let mut record = Record::default();
             let next = |_| {
-                source.fill(&plan, 0, &mut record);
+                source.generate_into(&plan, 0, &mut record);
                 record.partition
             };
             (0..records).map(next).collect()
@@ -171,7 +177,7 @@ mod tests {
         let mut random = SmallRng::seed_from_u64(1);
         for skew in [0.0, 0.5, 1.0, 2.0] {
             let mut counts = [0.0; 4];
-            (0..50_000).for_each(|_| counts[zipf(4, skew, &mut random) as usize - 1] += 1.0);
+            (0..50_000).for_each(|_| counts[draw_zipf_key(4, skew, &mut random) as usize - 1] += 1.0);
             for (key, count) in (1..).zip(counts) {
                 assert!((count * f64::from(key).powf(skew) / counts[0] - 1.0).abs() < 0.06, "{skew}: {counts:?}");
             }

@@ -45,7 +45,7 @@ impl Options {
             self.bootstrap_servers = if in_file.is_empty() { SERVER_DEFAULT.to_owned() } else { in_file };
         }
         if let Some(file) = &self.payload_file {
-            self.message_size = file.sizes(self.carries_identity());
+            self.message_size = file.value_size_range(self.carries_identity());
         }
         self.rate = self.rate().map(Rate::Records);
         keep_last_of_each_name(&mut self.topic_config);

@@ -20,39 +20,41 @@ use crate::options::values::MESSAGE_BYTES_MAX;
 const BYTES_MAX: u64 = 256 << 20;
 const LINES_MAX: usize = 1_000_000;
 
-/// The payload files that were read. All steps of a sweep share one copy, even if it came from a pipe.
-static FILES: Mutex<Vec<PayloadFile>> = Mutex::new(Vec::new());
+/// A cache of the payload files that were read, so that the runs of a sweep read each file only once. A pipe could not
+/// be read a second time.
+static LOADED_FILES: Mutex<Vec<PayloadFile>> = Mutex::new(Vec::new());
 
 #[derive(Clone, PartialEq)]
 pub(crate) struct PayloadFile {
     path: String,
-    /// The values, each preceded by [`IDENTITY_BYTES`] zeros that a record's identity can overwrite.
+    /// The record values from the file. Each is preceded by [`IDENTITY_BYTES`] zeros, as room for the header
+    /// (`Identity`) by which a consumer recognises the record.
     values: Arc<[Vec<u8>]>,
 }
 
 impl PayloadFile {
-    pub(super) fn value(&self, number: u64, carries_identity: bool) -> &[u8] {
+    pub(super) fn value(&self, number: u64, has_identity_prefix: bool) -> &[u8] {
         let value = &self.values[number as usize % self.values.len()];
-        if carries_identity { value } else { &value[IDENTITY_BYTES..] }
+        if has_identity_prefix { value } else { &value[IDENTITY_BYTES..] }
     }
 
-    pub(crate) fn count(&self) -> u64 {
+    pub(crate) fn value_count(&self) -> u64 {
         self.values.len() as u64
     }
 
-    fn lengths(&self, carries_identity: bool) -> impl Iterator<Item = u32> {
-        (0..self.count()).map(move |number| self.value(number, carries_identity).len() as u32)
+    fn value_lengths(&self, has_identity_prefix: bool) -> impl Iterator<Item = u32> {
+        (0..self.value_count()).map(move |number| self.value(number, has_identity_prefix).len() as u32)
     }
 
-    pub(crate) fn sizes(&self, carries_identity: bool) -> SizeRange {
+    pub(crate) fn value_size_range(&self, has_identity_prefix: bool) -> SizeRange {
         SizeRange {
-            min: self.lengths(carries_identity).min().unwrap_or(0),
-            max: self.lengths(carries_identity).max().unwrap_or(0),
+            min: self.value_lengths(has_identity_prefix).min().unwrap_or(0),
+            max: self.value_lengths(has_identity_prefix).max().unwrap_or(0),
         }
     }
 
-    pub(crate) fn mean_bytes(&self, carries_identity: bool) -> f64 {
-        self.lengths(carries_identity).map(f64::from).sum::<f64>() / self.count() as f64
+    pub(crate) fn mean_value_bytes(&self, has_identity_prefix: bool) -> f64 {
+        self.value_lengths(has_identity_prefix).map(f64::from).sum::<f64>() / self.value_count() as f64
     }
 }
 
@@ -60,7 +62,7 @@ impl FromStr for PayloadFile {
     type Err = String;
 
     fn from_str(path: &str) -> Result<Self, String> {
-        let mut files = FILES.lock().expect("no thread panics while it reads a file");
+        let mut files = LOADED_FILES.lock().expect("no thread panics while it reads a file");
         if let Some(file) = files.iter().find(|file| file.path == path) {
             return Ok(file.clone());
         }
@@ -87,7 +89,7 @@ fn read_values(path: &Path) -> Result<Vec<Vec<u8>>> {
         files.sort_by_key(fs::DirEntry::file_name);
         files.iter().map(|file| read(&file.path())).collect::<Result<_>>()?
     } else {
-        lines(read(path)?)?
+        non_blank_lines(read(path)?)?
     };
     ensure!(!values.is_empty(), "it has no values");
     let all_fit = values.iter().all(|value| value.len() as u64 <= MESSAGE_BYTES_MAX);
@@ -95,7 +97,7 @@ fn read_values(path: &Path) -> Result<Vec<Vec<u8>>> {
     Ok(values)
 }
 
-fn lines(mut bytes: Vec<u8>) -> Result<Vec<Vec<u8>>> {
+fn non_blank_lines(mut bytes: Vec<u8>) -> Result<Vec<Vec<u8>>> {
     let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     if is_utf16 && let Ok(text) = kafka_client::encoding::decode(&bytes) {
         bytes = text.into_bytes();

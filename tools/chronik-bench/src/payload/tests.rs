@@ -16,7 +16,8 @@ fn payloads(arguments: &str) -> Payloads {
 
 /// Returns the compression ratio of `codec` on `records` consecutive values of one partition.
 fn ratio(payloads: &Payloads, codec: Compression, records: u64) -> f64 {
-    let batch = Vec::from_iter((0..records).map(|sequence| payloads.body_of(&Identity { sequence, ..WHO }))).concat();
+    let batch = Vec::from_iter((0..records).map(|sequence| payloads.value_template_for(&Identity { sequence, ..WHO })))
+        .concat();
     batch.len() as f64 / compress(codec, &batch).len() as f64
 }
 
@@ -39,9 +40,9 @@ fn a_value_holds_its_identity_and_reveals_any_changed_byte() {
 #[test]
 fn sizes_cover_the_range_and_the_seed_determines_all_values() {
     let [one, same, other] = [1, 1, 2].map(|seed| payloads(&format!("--message-size 10-20 --seed {seed}")));
-    assert_eq!(BTreeSet::from_iter((0..512).map(|n| one.body(n).len())), (10..=20).collect());
-    assert!((0..512).all(|n| one.body(n) == same.body(n)));
-    assert!((0..512).any(|n| one.body(n) != other.body(n)));
+    assert_eq!(BTreeSet::from_iter((0..512).map(|n| one.value_template(n).len())), (10..=20).collect());
+    assert!((0..512).all(|n| one.value_template(n) == same.value_template(n)));
+    assert!((0..512).any(|n| one.value_template(n) != other.value_template(n)));
 }
 
 #[test]
@@ -69,10 +70,10 @@ fn a_file_has_a_value_on_each_line_and_a_folder_one_in_each_file() {
     std::fs::write(folder.path().join("a"), b"\0\n\0").unwrap();
     std::fs::write(folder.path().join("b"), "\u{feff}one\r\n\r\nthree").unwrap();
     let lines = payloads(&format!("--payload-file {path}/b"));
-    assert_eq!([0, 1, 2].map(|number| lines.body(number)), ["one", "three", "one"].map(str::as_bytes));
-    assert_eq!(&payloads(&format!("--payload-file {path}/b --audit")).body(1)[IDENTITY_BYTES..], b"three");
+    assert_eq!([0, 1, 2].map(|number| lines.value_template(number)), ["one", "three", "one"].map(str::as_bytes));
+    assert_eq!(&payloads(&format!("--payload-file {path}/b --audit")).value_template(1)[IDENTITY_BYTES..], b"three");
     assert_eq!(parse(&format!("--payload-file {path}/b --rate 4kB/s")).unwrap().rate(), Some(1000.0));
-    assert_eq!(payloads(&format!("--payload-file {path}")).body(0), b"\0\n\0");
+    assert_eq!(payloads(&format!("--payload-file {path}")).value_template(0), b"\0\n\0");
     assert!(parse(&format!("--payload-file {path}/a")).unwrap_err().to_string().contains("name a folder"));
     std::fs::write(folder.path().join("c"), "1\n".repeat(1_000_001)).unwrap();
     assert!(parse(&format!("--payload-file {path}/c")).unwrap_err().to_string().contains("give a sample"));

@@ -11,21 +11,23 @@ use rand::{Rng, SeedableRng};
 const WORDS: &str = "GET |POST |/api/v1/|orders/|items/|status=|200 |404 |503 |user=|alice |bob |carol |latency_ms=|\
     region=|eu-west |us-east |retry |timeout |ok |cart |payment |session=|trace=|bytes=|cache |hit |miss |queue |\
     worker-|shard-|node-";
-/// With `--compressibility`, the text alternates this many random bytes with a run of one repeated letter.
-const RANDOM_BYTES: usize = 96;
-/// The approximate size of a run of one repeated letter after compression.
-const RUN_BYTES_COMPRESSED: usize = 4;
+/// With `--compressibility`, the text consists of blocks. Each block has this many random bytes, followed by a filler
+/// of one repeated letter, whose length sets the compression ratio.
+const RANDOM_BYTES_PER_BLOCK: usize = 96;
+/// The approximate size of a block's filler (one repeated letter) after compression.
+const COMPRESSED_FILLER_BYTES: usize = 4;
 
-/// Returns at least `bytes` bytes of text like that of logs, or with the given compression ratio.
-pub(super) fn generate(seed: u64, compressibility: Option<f64>, bytes: usize) -> Vec<u8> {
+/// Generates at least `bytes_min` bytes from which record values are cut. If `compressibility` is given, the bytes
+/// compress by that ratio. Otherwise they resemble application logs.
+pub(super) fn generate(seed: u64, compressibility: Option<f64>, bytes_min: usize) -> Vec<u8> {
     let mut random = SmallRng::seed_from_u64(seed);
     let words = Vec::from_iter(WORDS.split('|'));
-    let mut text = Vec::with_capacity(bytes);
-    while text.len() < bytes {
+    let mut text = Vec::with_capacity(bytes_min);
+    while text.len() < bytes_min {
         if let Some(ratio) = compressibility {
             let start = text.len();
-            text.resize(start + ((RANDOM_BYTES + RUN_BYTES_COMPRESSED) as f64 * ratio) as usize, b'x');
-            random.fill(&mut text[start..][..RANDOM_BYTES]);
+            text.resize(start + ((RANDOM_BYTES_PER_BLOCK + COMPRESSED_FILLER_BYTES) as f64 * ratio) as usize, b'x');
+            random.fill(&mut text[start..][..RANDOM_BYTES_PER_BLOCK]);
         } else {
             text.extend_from_slice(words[random.random_range(0..words.len())].as_bytes());
             if random.random_ratio(1, 3) {

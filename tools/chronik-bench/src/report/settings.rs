@@ -60,7 +60,7 @@ fn records(options: &Options) -> Vec<String> {
     let all = [
         Some(format!("{} B", options.message_size)),
         options.compressibility.map(|ratio| format!("compressibility {ratio}")),
-        options.payload_file.as_ref().map(|file| format!("{} from {file:?}", count(file.count(), "value"))),
+        options.payload_file.as_ref().map(|file| format!("{} from {file:?}", count(file.value_count(), "value"))),
         options.keys.map(|keys| count(keys, "key")),
         (options.key_skew > 0.0).then(|| format!("key skew {}", options.key_skew)),
         (options.partitioner == Partitioner::Sticky).then(|| "sticky partitioner".to_owned()),

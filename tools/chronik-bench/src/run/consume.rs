@@ -13,7 +13,7 @@ use super::progress::ProgressLine;
 use super::{elapsed_s, joined};
 use crate::bottleneck::Observer;
 use crate::client::Plan;
-use crate::client::consumer::{self, Consumer, STALL_MAX};
+use crate::client::consumer::{self, BROKER_SILENCE_MAX, Consumer};
 use crate::clock::{nanoseconds, now_ns};
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
 use crate::interrupt;
@@ -94,7 +94,7 @@ fn read(
     must_stop: &AtomicBool,
 ) -> Result<u64> {
     let mut last_ns = now_ns();
-    while consumer.partitions() > 0 && records_left > 0 && now_ns() < window.until_ns {
+    while consumer.unfinished_partition_count() > 0 && records_left > 0 && now_ns() < window.until_ns {
         interrupt::check()?;
         if must_stop.load(Ordering::Relaxed) {
             break;
@@ -113,7 +113,7 @@ fn read(
                 break;
             }
         }
-        if now_ns() - last_ns > nanoseconds(STALL_MAX) {
+        if now_ns() - last_ns > nanoseconds(BROKER_SILENCE_MAX) {
             recorder.lock().on_failure("NothingMoreCame", 1);
             break;
         }

@@ -158,7 +158,7 @@ impl ReceiversState {
         while !self.must_stop.load(Ordering::Relaxed) {
             let polled = consumer.poll(&mut |record| {
                 let now_ns = now_ns();
-                if group.accept(&record)
+                if group.advance_if_new(&record)
                     && let Some(identity) = Identity::read(record.value).filter(|it| it.run == self.plan.run)
                     && let Some(mut recorder) = recorder()
                 {
@@ -177,7 +177,7 @@ impl ReceiversState {
                 }
             }
             self.statuses[index].records.store(records, Ordering::Release);
-            self.statuses[index].partitions.store(consumer.partitions(), Ordering::Relaxed);
+            self.statuses[index].partitions.store(consumer.unfinished_partition_count(), Ordering::Relaxed);
         }
         consumer.close()
     }

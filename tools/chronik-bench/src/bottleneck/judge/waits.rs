@@ -5,25 +5,27 @@
 //! Why a drive's utilisation is no evidence: with group commit, a drive is busy all the time under any steady load. It
 //!   takes more load in larger flush cycles, and only at its limit do those become long.
 
-use super::processors::{is_cpu_exhausted, is_cpu_strained, only_follows};
-use super::words::{self, ms};
-use super::{Suspect, max_by_figure};
+use super::processors::{is_cpu_exhausted, is_cpu_strained, is_follower_only};
+use super::words::{self, format_ms};
+use super::{Suspect, max_by_f64};
 use crate::bottleneck::Cause;
 use crate::bottleneck::facts::{BrokerLoad, ClientMeasurements, LatencySummary, RunMeasurements, RunOutcome};
 
-/// A typical wait counts as slow from this duration on. SSDs, cloud volumes and links within a region are faster,
-/// unless they are overloaded.
-pub(super) const SLOW_MS: f64 = 5.0;
-/// A typical wait of this duration shows a queue: not even a spinning disk takes so long without one.
-const BACKED_UP_MS: f64 = 100.0;
-/// A wait counts as the explanation of a latency that is up to this many times as long. A record also waits for the
-/// flush cycle before its own, and may wait in the socket during the cycle before that.
-const EXPLAINED_FACTOR_MAX: f64 = 3.0;
+/// A flush or a replication counts as slow if it typically takes at least this long. SSDs, cloud volumes and network
+/// links within a region are faster, unless they are overloaded.
+pub(super) const SLOW_WAIT_MS_MIN: f64 = 5.0;
+/// If a produce request or a flush typically takes at least this long, it must have waited in a queue: even a spinning
+/// disk is faster than this when nothing is queued.
+const QUEUEING_WAIT_MS_MIN: f64 = 100.0;
+/// A wait for a drive or a follower is accepted as the cause of a latency if the latency is at most this many times as
+/// long as the wait. The factor is 3 because a record can wait for three flush cycles: for one while it is still in the
+/// socket, for the one that is running when it is appended, and for its own.
+const LATENCY_TO_WAIT_RATIO_MAX: f64 = 3.0;
 
 pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     let run = &facts.run;
     let slow = facts.brokers.iter().filter(|broker| waits_for_drive(run, broker));
-    let broker = max_by_figure(slow.clone(), |broker| run.relevant_ms(broker.flush))?;
+    let broker = max_by_f64(slow.clone(), |broker| run.p99_or_typical_ms(broker.flush))?;
     let name = match slow.count() {
         1 => format!("the drive of broker {}", broker.id),
         _ => format!("the drive of several brokers, above all of broker {}", broker.id),
@@ -32,7 +34,7 @@ pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
         cause: Cause::Drive,
         is_proven: !is_cpu_strained(broker),
         name,
-        evidence: words::describe_times(run, broker),
+        evidence: words::describe_latencies(run, broker),
         advice: match run.outcome {
             RunOutcome::Unpaced => {
                 "If a higher --concurrency brings no more, compress the records, or use faster or more drives."
@@ -49,35 +51,36 @@ pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
 
 pub(super) fn follower_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     let run = &facts.run;
-    // A broker that is slow as a leader is slow as a follower too. The rules for its drive or its processors then name
-    // the cause, so it is left out here.
+    // A slow follower is not reported if the same broker is also slow as a leader, because of its drive or its
+    // processors. The rules for drives and processors already name that cause.
     let has_own_cause =
-        |it: &BrokerLoad| waits_for_drive(run, it) || (is_cpu_exhausted(it) && !only_follows(facts, it));
+        |it: &BrokerLoad| waits_for_drive(run, it) || (is_cpu_exhausted(it) && !is_follower_only(facts, it));
     let broker = |id| facts.brokers.iter().find(|broker| broker.id == id);
-    let mut lags = Vec::from_iter(facts.brokers.iter().filter_map(|leader| awaited_follower(run, leader)));
-    lags.retain(|lag| !broker(lag.follower).is_some_and(has_own_cause));
-    // If all followers of a leader are slow, the leader's own link may be the cause.
-    let outliers = || lags.iter().filter(|lag| lag.is_outlier);
-    let worst = max_by_figure(outliers(), |lag| lag.ms).or_else(|| max_by_figure(&lags, |lag| lag.ms))?;
-    let is_proven = worst.is_outlier
+    let mut lags = Vec::from_iter(facts.brokers.iter().filter_map(|leader| limiting_follower_lag(run, leader)));
+    lags.retain(|lag| !broker(lag.follower_id).is_some_and(has_own_cause));
+    // A follower that is the only slow one of its leader is blamed first. If all followers of a leader are slow, the
+    // cause may be the leader's own network link.
+    let outliers = || lags.iter().filter(|lag| lag.is_only_slow_follower);
+    let worst = max_by_f64(outliers(), |lag| lag.lag_ms).or_else(|| max_by_f64(&lags, |lag| lag.lag_ms))?;
+    let is_proven = worst.is_only_slow_follower
         && !is_cpu_strained(worst.leader)
-        && outliers().all(|lag| lag.follower == worst.follower)
-        && lags.iter().all(|lag| lag.is_outlier || lag.leader.id == worst.follower);
+        && outliers().all(|lag| lag.follower_id == worst.follower_id)
+        && lags.iter().all(|lag| lag.is_only_slow_follower || lag.leader.id == worst.follower_id);
 
-    let mut evidence = words::describe_times(run, worst.leader);
+    let mut evidence = words::describe_latencies(run, worst.leader);
     let mut advice = "Check the network between it and its leaders.";
-    if let Some(follower) = broker(worst.follower) {
-        let flush_ms = run.relevant_ms(follower.flush);
-        evidence += &format!(" A flush cycle of broker {} took {}.", follower.id, ms(flush_ms));
+    if let Some(follower) = broker(worst.follower_id) {
+        let flush_ms = run.p99_or_typical_ms(follower.flush);
+        evidence += &format!(" A flush cycle of broker {} took {}.", follower.id, format_ms(flush_ms));
         if is_cpu_strained(follower) {
-            evidence += &format!(" {}", words::describe_shards(follower));
+            evidence += &format!(" {}", words::describe_shard_usage(follower));
             advice = "It lacks processor time: see `chronik top`.";
-        } else if flush_ms * EXPLAINED_FACTOR_MAX >= worst.ms || flush_ms >= BACKED_UP_MS {
+        } else if flush_ms * LATENCY_TO_WAIT_RATIO_MAX >= worst.lag_ms || flush_ms >= QUEUEING_WAIT_MS_MIN {
             advice = "Its drive is slow: test it with `chronik-server check`.";
         }
     }
     let name = match is_proven {
-        true => format!("a follower, broker {}", worst.follower),
+        true => format!("a follower, broker {}", worst.follower_id),
         false => "the followers and the network between the brokers".to_owned(),
     };
     Some(Suspect { cause: Cause::Follower, is_proven, name, evidence, advice })
@@ -86,53 +89,57 @@ pub(super) fn follower_suspect(facts: &RunMeasurements) -> Option<Suspect> {
 /// How long a leader waits for its slowest follower.
 struct FollowerLag<'a> {
     leader: &'a BrokerLoad,
-    follower: i32,
-    ms: f64,
-    /// Whether this follower alone is slow: the leader's other followers are too fast to explain its produce latency.
-    is_outlier: bool,
+    follower_id: i32,
+    lag_ms: f64,
+    /// Whether the leader's other followers are all so fast that they cannot be the cause of the leader's produce
+    /// latency.
+    is_only_slow_follower: bool,
 }
 
 /// Returns the lag of the leader's slowest follower, if waiting for that follower explains the run's latency.
-fn awaited_follower<'a>(run: &ClientMeasurements, leader: &'a BrokerLoad) -> Option<FollowerLag<'a>> {
-    let lags = || leader.followers.iter().map(|(id, lag)| (*id, run.relevant_ms(*lag)));
-    let (follower, ms) = max_by_figure(lags(), |(_, ms)| *ms)?;
-    let awaited_ms = ms.min(run.relevant_ms(leader.produce));
-    // No producer waits for a follower that is out of sync, and the leader does not say which one that is.
-    let is_outlier = leader.under_replicated_partitions == 0
-        && lags().all(|(id, other_ms)| id == follower || other_ms * EXPLAINED_FACTOR_MAX < awaited_ms);
-    let is_awaited = run.awaits_followers && explains_run(run, leader, ms) && !waits_for_drive(run, leader);
-    (is_awaited && awaited_ms > EXPLAINED_FACTOR_MAX * run.relevant_ms(leader.flush)).then_some(FollowerLag {
-        leader,
-        follower,
-        ms,
-        is_outlier,
-    })
+fn limiting_follower_lag<'a>(run: &ClientMeasurements, leader: &'a BrokerLoad) -> Option<FollowerLag<'a>> {
+    let lags = || leader.followers.iter().map(|(id, lag)| (*id, run.p99_or_typical_ms(*lag)));
+    let (follower_id, lag_ms) = max_by_f64(lags(), |(_, lag_ms)| *lag_ms)?;
+    let awaited_ms = lag_ms.min(run.p99_or_typical_ms(leader.produce));
+    // No single follower is blamed if a replica is out of sync. The slowest follower may be that replica, for which no
+    // producer waits, and the leader's counters do not say which replica is out of sync.
+    let is_only_slow_follower = leader.under_replicated_partitions == 0
+        && lags().all(|(id, other_ms)| id == follower_id || other_ms * LATENCY_TO_WAIT_RATIO_MAX < awaited_ms);
+    let is_awaited =
+        run.awaits_followers && wait_explains_latency(run, leader, lag_ms) && !waits_for_drive(run, leader);
+    (is_awaited && awaited_ms > LATENCY_TO_WAIT_RATIO_MAX * run.p99_or_typical_ms(leader.flush))
+        .then_some(FollowerLag { leader, follower_id, lag_ms, is_only_slow_follower })
 }
 
 fn waits_for_drive(run: &ClientMeasurements, leader: &BrokerLoad) -> bool {
-    explains_run(run, leader, run.relevant_ms(LatencySummary { p99_ms: leader.drive_p99_ms, ..leader.flush }))
+    let drive_latency = LatencySummary { p99_ms: leader.drive_p99_ms, ..leader.flush };
+    wait_explains_latency(run, leader, run.p99_or_typical_ms(drive_latency))
 }
 
-/// Whether requests queue up in this leader: it holds them for very long, or holds most of those that the producers may
-/// have in flight. Latencies cannot show this, because under overload most records wait in the clients.
-fn is_backed_up(run: &ClientMeasurements, leader: &BrokerLoad) -> bool {
-    leader.produce.typical_ms >= BACKED_UP_MS || run.requests_max.is_some_and(|max| leader.held_requests > max / 2.0)
+/// Whether produce requests queue up in this leader: it takes very long to answer them, or it holds more than half of
+/// the requests that the producers may have in flight. Comparing the leader's latency with the clients' cannot reveal
+/// this queue, because under overload records spend most of their time in the clients.
+fn has_request_backlog(run: &ClientMeasurements, leader: &BrokerLoad) -> bool {
+    leader.produce.typical_ms >= QUEUEING_WAIT_MS_MIN
+        || run.requests_max.is_some_and(|max| leader.held_requests > max / 2.0)
 }
 
-/// Whether a wait of `wait_ms` in the leader explains both the time of its produce requests and the clients' latency.
-fn explains_run(run: &ClientMeasurements, leader: &BrokerLoad, wait_ms: f64) -> bool {
-    let produce_ms = run.relevant_ms(leader.produce);
-    let ack_ms = run.relevant_ms(run.ack);
+/// Whether a wait of `wait_ms` in the leader, for its drive or for a follower, is long enough to be the cause of both
+/// the leader's produce latency and the latency that the clients measured.
+fn wait_explains_latency(run: &ClientMeasurements, leader: &BrokerLoad, wait_ms: f64) -> bool {
+    let produce_ms = run.p99_or_typical_ms(leader.produce);
+    let ack_ms = run.p99_or_typical_ms(run.ack);
     let is_tail = run.outcome == RunOutcome::MissedP99;
-    let explains_broker = (is_tail || wait_ms.min(produce_ms) >= SLOW_MS)
-        && wait_ms * EXPLAINED_FACTOR_MAX >= produce_ms
+    let explains_broker = (is_tail || wait_ms.min(produce_ms) >= SLOW_WAIT_MS_MIN)
+        && wait_ms * LATENCY_TO_WAIT_RATIO_MAX >= produce_ms
         && !is_cpu_exhausted(leader);
-    let explains_acks = produce_ms * EXPLAINED_FACTOR_MAX >= ack_ms || (!is_tail && is_backed_up(run, leader));
-    // If the acknowledgement is less than half of the latency, the consumers are behind, and the leader's wait is not
-    // the cause.
-    let acks_matter = ack_ms > 0.0 && ack_ms * 2.0 >= run.relevant_ms(run.latency);
-    // A p99 has many small causes, and the histogram's buckets are coarse, so the wait must be at least half of the
-    // clients' p99.
+    let explains_acks =
+        produce_ms * LATENCY_TO_WAIT_RATIO_MAX >= ack_ms || (!is_tail && has_request_backlog(run, leader));
+    // The leader's wait is not the cause if the time until the acknowledgement is less than half of the end-to-end
+    // latency. Most of the latency then comes from consumers that are behind.
+    let acks_matter = ack_ms > 0.0 && ack_ms * 2.0 >= run.p99_or_typical_ms(run.latency);
+    // If the run missed its p99 target, the wait is accepted as the cause only if it is at least half of the clients'
+    // p99. The test is this strict because a p99 has many small causes, and the histogram's buckets are coarse.
     let explains_tail = !is_tail || wait_ms * 2.0 >= run.latency.p99_ms;
     explains_broker && explains_acks && acks_matter && explains_tail
 }

@@ -6,23 +6,23 @@ use std::collections::BTreeMap;
 
 use units::count;
 
-use super::clients::STALL_SHARE_MIN;
-use super::waits::SLOW_MS;
-use super::{has_other_producers, is_everything_measured, max_by_figure};
+use super::clients::STALL_SHARE_OF_RUN_MIN;
+use super::waits::SLOW_WAIT_MS_MIN;
+use super::{has_other_producers, is_everything_measured, max_by_f64};
 use crate::bottleneck::facts::{
     BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, RunOutcome, ThreadUsage, UnmeasuredReason,
 };
 
 /// Returns the evidence that every verdict shows: the busiest broker, the slowest leader, the load generator, and
 /// replicas that were out of sync.
-pub(super) fn overview(facts: &RunMeasurements) -> impl Iterator<Item = String> {
-    let busiest = max_by_figure(&facts.brokers, |broker| broker.process.busiest().1.awake_share());
+pub(super) fn general_evidence(facts: &RunMeasurements) -> impl Iterator<Item = String> {
+    let busiest = max_by_f64(&facts.brokers, |broker| broker.process.busiest_thread().1.runnable_share());
     let leaders = facts.brokers.iter().filter(|broker| broker.produced_mb_per_s > 0.0);
-    let slowest = max_by_figure(leaders, |broker| facts.run.relevant_ms(broker.produce));
+    let slowest = max_by_f64(leaders, |broker| facts.run.p99_or_typical_ms(broker.produce));
     let out_of_sync: usize = facts.brokers.iter().map(|broker| broker.under_replicated_partitions).sum();
     let lines = [
-        busiest.map(describe_shards),
-        slowest.map(|broker| describe_times(&facts.run, broker)),
+        busiest.map(describe_shard_usage),
+        slowest.map(|broker| describe_latencies(&facts.run, broker)),
         facts.generator.as_ref().map(describe_generator),
         (out_of_sync > 0).then(|| format!("A replica was out of sync in {}.", count(out_of_sync, "partition"))),
     ];
@@ -35,18 +35,18 @@ pub(super) fn headline_without_suspect(facts: &RunMeasurements) -> String {
         return "The bottleneck is unknown, because measurements are missing.".to_owned();
     }
     let run = &facts.run;
-    let ack_ms = run.relevant_ms(run.ack);
+    let ack_ms = run.p99_or_typical_ms(run.ack);
     let hint = if ack_ms == 0.0 {
         "Try more clients."
-    } else if ack_ms * 2.0 < run.relevant_ms(run.latency) {
+    } else if ack_ms * 2.0 < run.p99_or_typical_ms(run.latency) {
         "Most of the latency came after the acknowledgement: try more --consumers."
-    } else if run.longest_wait_share >= STALL_SHARE_MIN && run.outcome != RunOutcome::MissedRate {
+    } else if run.longest_wait_share >= STALL_SHARE_OF_RUN_MIN && run.outcome != RunOutcome::MissedRate {
         "Some records waited for much of the run: look for a stall in the brokers' logs."
     } else if run.outcome == RunOutcome::Unpaced {
         "Raise --concurrency. If the rate does not grow, check the network."
     } else if run.outcome == RunOutcome::MissedP99 {
         "Short stalls can decide a p99: compare the times in the evidence, and repeat with a longer --duration."
-    } else if facts.brokers.iter().any(|broker| broker.produce.typical_ms >= SLOW_MS) {
+    } else if facts.brokers.iter().any(|broker| broker.produce.typical_ms >= SLOW_WAIT_MS_MIN) {
         "Requests were slow in a broker: compare its times in the evidence, and try larger batches."
     } else {
         "Try larger batches or more --producers, and check the network."
@@ -54,8 +54,8 @@ pub(super) fn headline_without_suspect(facts: &RunMeasurements) -> String {
     format!("The bottleneck is unclear: no measurement shows a limit. {hint}")
 }
 
-/// Returns a sentence for each thing that could not be measured.
-pub(super) fn describe_unknown(facts: &RunMeasurements) -> Vec<String> {
+/// Returns the sentences that tell the user what could not be measured, and why.
+pub(super) fn describe_unmeasured(facts: &RunMeasurements) -> Vec<String> {
     let mut by_reason = BTreeMap::<&UnmeasuredReason, Vec<String>>::new();
     for (id, reason) in &facts.unmeasured_brokers {
         by_reason.entry(reason).or_default().push(id.to_string());
@@ -86,65 +86,72 @@ pub(super) fn describe_unknown(facts: &RunMeasurements) -> Vec<String> {
 pub(super) fn describe_generator(process: &ProcessUsage) -> String {
     format!(
         "The load generator {}. Its busiest thread {}.",
-        describe_usage(process),
-        describe_thread(process.busiest().1)
+        describe_cpu_usage(process),
+        describe_thread(process.busiest_thread().1)
     )
 }
 
-pub(super) fn describe_shards(broker: &BrokerLoad) -> String {
+pub(super) fn describe_shard_usage(broker: &BrokerLoad) -> String {
     let process = &broker.process;
-    let (number, busiest) = process.busiest();
+    let (number, busiest) = process.busiest_thread();
     let mut text =
-        format!("Broker {} {}. Shard {number} {}.", broker.id, describe_usage(process), describe_thread(busiest));
+        format!("Broker {} {}. Shard {number} {}.", broker.id, describe_cpu_usage(process), describe_thread(busiest));
     if let others @ 1.. = process.threads.len().saturating_sub(1) {
-        let mean = (process.total().working - busiest.working) / others as f64;
-        text += &format!(" Its {} worked {} on average.", count(others, "other shard"), percent(mean));
+        let mean = (process.sum_of_threads().working - busiest.working) / others as f64;
+        text += &format!(" Its {} worked {} on average.", count(others, "other shard"), format_percent(mean));
     }
     if broker.cpu_limited_share >= 0.01 {
-        text +=
-            &format!(" A CPU limit stopped it in {} of the scheduler's periods.", percent(broker.cpu_limited_share));
+        text += &format!(
+            " A CPU limit stopped it in {} of the scheduler's periods.",
+            format_percent(broker.cpu_limited_share)
+        );
     }
     if broker.stolen_share >= 0.05 {
-        text += &format!(" The hypervisor withheld {} of its processors' time.", percent(broker.stolen_share));
+        text += &format!(" The hypervisor withheld {} of its processors' time.", format_percent(broker.stolen_share));
     }
     text
 }
 
-pub(super) fn describe_times(run: &ClientMeasurements, broker: &BrokerLoad) -> String {
+pub(super) fn describe_latencies(run: &ClientMeasurements, broker: &BrokerLoad) -> String {
     let mut text = format!(
         "Broker {} wrote {:.1} MB/s. {}, a produce request took {} there, and a flush cycle {}.",
         broker.id,
         broker.flushed_mb_per_s,
         if run.outcome == RunOutcome::MissedP99 { "At the p99" } else { "Typically" },
-        ms(run.relevant_ms(broker.produce)),
-        ms(run.relevant_ms(broker.flush))
+        format_ms(run.p99_or_typical_ms(broker.produce)),
+        format_ms(run.p99_or_typical_ms(broker.flush))
     );
-    let mut lags = Vec::from_iter(broker.followers.iter().map(|(id, lag)| (id, run.relevant_ms(*lag))));
+    let mut lags = Vec::from_iter(broker.followers.iter().map(|(id, lag)| (id, run.p99_or_typical_ms(*lag))));
     lags.sort_by(|a, b| b.1.total_cmp(&a.1));
-    let slowest = Vec::from_iter(lags.iter().take(2).map(|(id, lag_ms)| format!("{} to broker {id}", ms(*lag_ms))));
+    let slowest =
+        Vec::from_iter(lags.iter().take(2).map(|(id, lag_ms)| format!("{} to broker {id}", format_ms(*lag_ms))));
     if !slowest.is_empty() {
         text += &format!(" Replication took {}.", slowest.join(", and "));
     }
     text
 }
 
-fn describe_usage(process: &ProcessUsage) -> String {
+fn describe_cpu_usage(process: &ProcessUsage) -> String {
     let allowed_processors = count(process.allowed_processors.len(), "processor");
     format!(
         "used {:.2} of {allowed_processors} ({} busy in all)",
         process.processors_used,
-        percent(process.allowed_busy)
+        format_percent(process.allowed_busy)
     )
 }
 
 fn describe_thread(thread: ThreadUsage) -> String {
-    format!("worked {} of the time, and waited {} for a processor", percent(thread.working), percent(thread.waiting))
+    format!(
+        "worked {} of the time, and waited {} for a processor",
+        format_percent(thread.working),
+        format_percent(thread.waiting)
+    )
 }
 
-pub(super) fn percent(share: f64) -> String {
+pub(super) fn format_percent(share: f64) -> String {
     format!("{:.0} %", share.clamp(0.0, 1.0) * 100.0)
 }
 
-pub(super) fn ms(ms: f64) -> String {
+pub(super) fn format_ms(ms: f64) -> String {
     if ms < 10.0 { format!("{ms:.2} ms") } else { format!("{ms:.0} ms") }
 }

@@ -11,37 +11,37 @@ use anyhow::{Context, Result, ensure};
 use kafka_client::wire::{self, Versions, Wire};
 use kafka_protocol::protocol::Request;
 
-use super::BACKOFF_NS;
+use super::RETRY_BACKOFF_NS;
 use crate::client::connection::Connection;
 use crate::client::{CLIENT_ID, Plan};
 use crate::clock::now_ns;
 use crate::topic::{self, Topics};
 
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long metadata lookups avoid a broker that has failed.
 const AVOID_FAILED_BROKER_NS: u64 = 60_000_000_000;
 
-pub(super) struct Brokers {
+pub(super) struct ClusterMetadata {
     plan: Arc<Plan>,
     topics: Topics,
-    versions: Versions,
+    api_versions: Versions,
     /// The number of lookups so far. It selects the broker for the next lookup, round-robin.
-    lookups: usize,
-    next_lookup_ns: u64,
-    next_connect_ns: BTreeMap<i32, u64>,
-    avoided_until_ns: BTreeMap<i32, u64>,
+    lookup_count: usize,
+    lookup_backoff_until_ns: u64,
+    connect_backoff_until_ns: BTreeMap<i32, u64>,
+    lookups_avoid_until_ns: BTreeMap<i32, u64>,
 }
 
-impl Brokers {
+impl ClusterMetadata {
     pub(super) fn new(plan: &Arc<Plan>, bootstrap: &Wire) -> Self {
         Self {
             plan: plan.clone(),
             topics: plan.topics.clone(),
-            versions: bootstrap.versions().clone(),
-            lookups: 0,
-            next_lookup_ns: 0,
-            next_connect_ns: BTreeMap::new(),
-            avoided_until_ns: BTreeMap::new(),
+            api_versions: bootstrap.versions().clone(),
+            lookup_count: 0,
+            lookup_backoff_until_ns: 0,
+            connect_backoff_until_ns: BTreeMap::new(),
+            lookups_avoid_until_ns: BTreeMap::new(),
         }
     }
 
@@ -51,37 +51,39 @@ impl Brokers {
     }
 
     /// The highest version up to `max` that the brokers offer.
-    pub(super) fn version<R: Request>(&self, max: i16) -> Result<i16> {
-        wire::agreed_version(&self.versions, R::KEY, R::VERSIONS.min, max)
+    pub(super) fn agreed_version<R: Request>(&self, max: i16) -> Result<i16> {
+        wire::agreed_version(&self.api_versions, R::KEY, R::VERSIONS.min, max)
     }
 
-    /// Keeps metadata lookups away from a broker that has failed. If that broker is frozen, each lookup there would
-    /// block the thread, and with it the healthy partitions.
+    /// Sends metadata lookups to other brokers for a while, because this broker has failed. Lookups are blocking calls,
+    /// so a lookup at a frozen broker would stall the thread, and with it the traffic to healthy partitions.
     pub(super) fn avoid_for_lookups(&mut self, broker: i32) {
-        self.avoided_until_ns.insert(broker, now_ns() + AVOID_FAILED_BROKER_NS);
+        self.lookups_avoid_until_ns.insert(broker, now_ns() + AVOID_FAILED_BROKER_NS);
     }
 
     /// Opens a blocking connection to the next broker, round-robin, that has not failed recently. If all have, it takes
     /// the one whose failure is oldest.
-    pub(super) fn connect_to_any(&mut self) -> Result<Wire> {
-        self.lookups += 1;
-        self.avoided_until_ns.retain(|_, until_ns| *until_ns > now_ns());
+    pub(super) fn connect_to_any_broker(&mut self) -> Result<Wire> {
+        self.lookup_count += 1;
+        self.lookups_avoid_until_ns.retain(|_, until_ns| *until_ns > now_ns());
         let known = &self.topics.brokers;
-        let in_turn = known.iter().cycle().skip(self.lookups % known.len()).take(known.len());
+        let in_turn = known.iter().cycle().skip(self.lookup_count % known.len()).take(known.len());
         let (&id, address) =
-            in_turn.min_by_key(|(id, _)| self.avoided_until_ns.get(id)).context("no broker is known")?;
-        let wire = Wire::greet_within(address, ANSWER_TIME_MAX, CLIENT_ID, &self.plan.options.login());
+            in_turn.min_by_key(|(id, _)| self.lookups_avoid_until_ns.get(id)).context("no broker is known")?;
+        let wire = Wire::greet_within(address, RESPONSE_TIMEOUT, CLIENT_ID, &self.plan.options.login());
         wire.inspect_err(|_| self.avoid_for_lookups(id))
     }
 
-    /// Looks up the partitions' leaders again, unless the pause after the previous lookup is not over.
+    /// Asks a broker for the partitions' current leaders. Does nothing during the backoff that follows the previous
+    /// lookup.
     pub(super) fn refresh_leaders(&mut self) {
         let began_ns = now_ns();
-        if began_ns < self.next_lookup_ns {
+        if began_ns < self.lookup_backoff_until_ns {
             return;
         }
         for _ in 0..self.topics.brokers.len() {
-            let found = self.connect_to_any().and_then(|mut wire| topic::lookup(&mut wire, &self.topics.names, false));
+            let found =
+                self.connect_to_any_broker().and_then(|mut wire| topic::lookup(&mut wire, &self.topics.names, false));
             if let Ok(Some(found)) = found {
                 // Brokers are added but never forgotten: one that is down now may be the only one that answers later.
                 self.topics.brokers.extend(found.brokers.clone());
@@ -92,27 +94,29 @@ impl Brokers {
                 break;
             }
         }
-        self.next_lookup_ns = next_attempt_ns(began_ns);
+        self.lookup_backoff_until_ns = backoff_end_ns(began_ns);
     }
 
     pub(super) fn connect<Kind>(&mut self, broker: i32) -> Result<Connection<Kind>> {
         let began_ns = now_ns();
-        ensure!(self.next_connect_ns.get(&broker) <= Some(&began_ns), "broker {broker} has just failed");
+        ensure!(self.connect_backoff_until_ns.get(&broker) <= Some(&began_ns), "broker {broker} has just failed");
         let connection = self.connect_to(self.topics.brokers.get(&broker).context("a partition has no leader")?);
         if connection.is_err() {
-            self.next_connect_ns.insert(broker, next_attempt_ns(began_ns));
+            self.connect_backoff_until_ns.insert(broker, backoff_end_ns(began_ns));
         }
         connection
     }
 
     pub(super) fn connect_to<Kind>(&self, address: &str) -> Result<Connection<Kind>> {
-        let stream = wire::open(address, wire::CONNECT_TIMEOUT, ANSWER_TIME_MAX, CLIENT_ID, &self.plan.options.login());
+        let stream =
+            wire::open(address, wire::CONNECT_TIMEOUT, RESPONSE_TIMEOUT, CLIENT_ID, &self.plan.options.login());
         Connection::new(stream.with_context(|| format!("cannot connect to {address}"))?)
     }
 }
 
-/// Returns the earliest time at which to repeat a blocking call that began at `began_ns` and has just ended.
-fn next_attempt_ns(began_ns: u64) -> u64 {
+/// Returns the earliest time at which to repeat a blocking call that has just ended. The backoff is at least as long as
+/// the call took, so that repeating a slow call blocks the thread for at most half of the time.
+fn backoff_end_ns(call_began_ns: u64) -> u64 {
     let now_ns = now_ns();
-    now_ns + (now_ns - began_ns).max(BACKOFF_NS / 2)
+    now_ns + (now_ns - call_began_ns).max(RETRY_BACKOFF_NS / 2)
 }

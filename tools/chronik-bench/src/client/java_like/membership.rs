@@ -14,23 +14,23 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ConsumerProtocolAssignment, HeartbeatRequest, OffsetCommitRequest};
 use kafka_protocol::protocol::Decodable;
 
-use super::BACKOFF_NS;
-use super::brokers::Brokers;
+use super::RETRY_BACKOFF_NS;
+use super::brokers::ClusterMetadata;
 use crate::client::connection::Connection;
-use crate::client::consumer::{Group, OffsetRanges, STALL_MAX};
+use crate::client::consumer::{BROKER_SILENCE_MAX, Group, OffsetRanges};
 use crate::client::{Plan, connect};
 use crate::clock::{nanoseconds, now_ns};
 use crate::group::{self, COMMIT_VERSION_MAX, HEARTBEAT_VERSION_MAX, check};
 use crate::sys::Ready;
 
-/// Java's `session.timeout.ms`.
+/// The default of `session.timeout.ms` in Java's consumer.
 const SESSION_TIMEOUT_MS: i32 = 45_000;
-/// Java's `heartbeat.interval.ms`.
+/// The default of `heartbeat.interval.ms` in Java's consumer.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 /// The most requests that Java's consumer has in flight on one connection.
-const IN_FLIGHT_MAX: usize = 100;
+const REQUESTS_IN_FLIGHT_MAX: usize = 100;
 /// The highest LeaveGroup version that this client sends. Later versions take a list of members.
-const LEAVE_VERSION_MAX: i16 = 1;
+const LEAVE_GROUP_VERSION_MAX: i16 = 1;
 
 pub(super) struct Membership {
     plan: Arc<Plan>,
@@ -40,9 +40,9 @@ pub(super) struct Membership {
     coordinator: Option<Connection<CoordinatorRequest>>,
     heartbeat_version: i16,
     commit_version: i16,
-    pub has_uncommitted: bool,
-    commits: u64,
-    next_attempt_ns: u64,
+    pub has_uncommitted_offsets: bool,
+    pub commits_sent: u64,
+    backoff_until_ns: u64,
     next_heartbeat_ns: u64,
     next_commit_ns: u64,
 }
@@ -54,18 +54,18 @@ enum CoordinatorRequest {
 }
 
 impl Membership {
-    pub(super) fn new(plan: &Arc<Plan>, group: Arc<Group>, brokers: &Brokers) -> Result<Self> {
+    pub(super) fn new(plan: &Arc<Plan>, group: Arc<Group>, cluster: &ClusterMetadata) -> Result<Self> {
         Ok(Self {
             plan: plan.clone(),
             member: Member::new(&group.name),
             group,
             must_join: true,
             coordinator: None,
-            heartbeat_version: brokers.version::<HeartbeatRequest>(HEARTBEAT_VERSION_MAX)?,
-            commit_version: brokers.version::<OffsetCommitRequest>(COMMIT_VERSION_MAX)?,
-            has_uncommitted: false,
-            commits: 0,
-            next_attempt_ns: 0,
+            heartbeat_version: cluster.agreed_version::<HeartbeatRequest>(HEARTBEAT_VERSION_MAX)?,
+            commit_version: cluster.agreed_version::<OffsetCommitRequest>(COMMIT_VERSION_MAX)?,
+            has_uncommitted_offsets: false,
+            commits_sent: 0,
+            backoff_until_ns: 0,
             next_heartbeat_ns: 0,
             next_commit_ns: 0,
         })
@@ -73,23 +73,23 @@ impl Membership {
 
     /// Joins the group, or sends the heartbeat and the commit that are due. Returns the member's new partitions if they
     /// have changed. Only non-retriable errors are returned.
-    pub(super) fn maintain(
+    pub(super) fn join_or_heartbeat(
         &mut self,
         ranges: &OffsetRanges,
-        brokers: &mut Brokers,
-        scratch: &mut [u8],
+        cluster: &mut ClusterMetadata,
+        read_buffer: &mut [u8],
     ) -> Result<Option<OffsetRanges>, String> {
         use ResponseError::{IllegalGeneration, RebalanceInProgress, UnknownMemberId};
-        if now_ns() < self.next_attempt_ns {
+        if now_ns() < self.backoff_until_ns {
             return Ok(None);
         }
         let outcome = match self.must_join {
-            true => self.join(brokers).map(Some),
-            false => self.heartbeat_and_commit(ranges, brokers, scratch).map(|()| None),
+            true => self.join(cluster).map(Some),
+            false => self.heartbeat_and_commit(ranges, cluster, read_buffer).map(|()| None),
         };
         outcome.or_else(|error| {
             self.coordinator = None;
-            self.next_attempt_ns = now_ns() + BACKOFF_NS;
+            self.backoff_until_ns = now_ns() + RETRY_BACKOFF_NS;
             match error.downcast_ref() {
                 Some(RebalanceInProgress | IllegalGeneration | UnknownMemberId) => {
                     self.must_join = true;
@@ -101,9 +101,9 @@ impl Membership {
         })
     }
 
-    fn join(&mut self, brokers: &mut Brokers) -> Result<OffsetRanges> {
+    fn join(&mut self, cluster: &mut ClusterMetadata) -> Result<OffsetRanges> {
         let topics = &self.plan.topics;
-        let address = group::coordinator(&self.member, &mut brokers.connect_to_any()?)?;
+        let address = group::coordinator(&self.member, &mut cluster.connect_to_any_broker()?)?;
         let mut wire = connect(&address, &self.plan.options.login())?;
         group::send_join(&self.member, &mut wire, topics, SESSION_TIMEOUT_MS)?;
         group::send_sync_when_joined(&mut self.member, &mut wire, topics)?;
@@ -119,57 +119,68 @@ impl Membership {
     }
 
     /// Reads the coordinator's responses, and sends the heartbeat and the commit that are due.
-    fn heartbeat_and_commit(&mut self, ranges: &OffsetRanges, brokers: &mut Brokers, scratch: &mut [u8]) -> Result<()> {
+    fn heartbeat_and_commit(
+        &mut self,
+        ranges: &OffsetRanges,
+        cluster: &mut ClusterMetadata,
+        read_buffer: &mut [u8],
+    ) -> Result<()> {
         let mut connection = match self.coordinator.take() {
             Some(connection) => connection,
             None => {
-                let address = group::coordinator(&self.member, &mut brokers.connect_to_any()?)?;
-                brokers.connect_to(&address)?
+                let address = group::coordinator(&self.member, &mut cluster.connect_to_any_broker()?)?;
+                cluster.connect_to(&address)?
             }
         };
         let now_ns = now_ns();
-        connection.on_ready(&Ready { read: !connection.in_flight.is_empty(), write: true }, scratch)?;
+        connection.on_ready(&Ready { read: !connection.in_flight.is_empty(), write: true }, read_buffer)?;
         while let Some((request, frame)) = connection.next_answer()? {
             self.check_answer(&request.kind, frame, request.correlation_id)?;
         }
-        ensure!(!connection.is_overdue(now_ns, STALL_MAX), "the coordinator does not answer");
-        if now_ns >= self.next_heartbeat_ns && connection.has_room(IN_FLIGHT_MAX) {
+        ensure!(!connection.has_overdue_request(now_ns, BROKER_SILENCE_MAX), "the coordinator does not answer");
+        if now_ns >= self.next_heartbeat_ns && connection.has_room(REQUESTS_IN_FLIGHT_MAX) {
             self.next_heartbeat_ns = now_ns + nanoseconds(HEARTBEAT_INTERVAL);
-            connection.send(&self.member.heartbeat_request(), self.heartbeat_version, CoordinatorRequest::Heartbeat);
+            connection.queue_request(
+                &self.member.heartbeat_request(),
+                self.heartbeat_version,
+                CoordinatorRequest::Heartbeat,
+            );
         }
-        if self.has_uncommitted && now_ns >= self.next_commit_ns && connection.has_room(IN_FLIGHT_MAX) {
+        if self.has_uncommitted_offsets && now_ns >= self.next_commit_ns && connection.has_room(REQUESTS_IN_FLIGHT_MAX)
+        {
             self.next_commit_ns = now_ns + nanoseconds(self.plan.options.commit_interval());
-            self.has_uncommitted = false;
-            self.commits += 1;
+            self.has_uncommitted_offsets = false;
+            self.commits_sent += 1;
             let offsets = ranges.iter().map(|(partition, range)| (*partition, range.start));
             let request = group::commit_request(&self.member, &self.plan.topics, offsets);
-            connection.send(&request, self.commit_version, CoordinatorRequest::Commit);
+            connection.queue_request(&request, self.commit_version, CoordinatorRequest::Commit);
         }
         connection.write()?;
         self.coordinator = Some(connection);
         Ok(())
     }
 
-    fn check_answer(&self, request: &CoordinatorRequest, mut frame: Bytes, id: i32) -> Result<()> {
+    fn check_answer(&self, request: &CoordinatorRequest, mut frame: Bytes, correlation_id: i32) -> Result<()> {
         let code = match request {
             CoordinatorRequest::Heartbeat => {
-                wire::decode::<HeartbeatRequest>(&mut frame, self.heartbeat_version, id)?.error_code
+                wire::decode::<HeartbeatRequest>(&mut frame, self.heartbeat_version, correlation_id)?.error_code
             }
             CoordinatorRequest::Commit => {
-                let response = wire::decode::<OffsetCommitRequest>(&mut frame, self.commit_version, id)?;
+                let response = wire::decode::<OffsetCommitRequest>(&mut frame, self.commit_version, correlation_id)?;
                 group::commit_error(&response).map_or(0, |error| error.code())
             }
         };
         check("the coordinator", code)
     }
 
-    /// Leaves the group, and returns the number of commits that the member has sent.
-    pub(super) fn leave(self, brokers: &mut Brokers) -> u64 {
+    /// Sends LeaveGroup, if the consumer has joined its group.
+    pub(super) fn leave(self, cluster: &mut ClusterMetadata) {
         if let Some(request) = self.member.leave_request() {
-            let address = brokers.connect_to_any().and_then(|mut wire| group::coordinator(&self.member, &mut wire));
+            let address =
+                cluster.connect_to_any_broker().and_then(|mut wire| group::coordinator(&self.member, &mut wire));
             // A failure to leave is ignored: the coordinator removes the member when its session expires.
-            let _ = address.and_then(|it| connect(&it, &self.plan.options.login())?.call(&request, LEAVE_VERSION_MAX));
+            let _ = address
+                .and_then(|it| connect(&it, &self.plan.options.login())?.call(&request, LEAVE_GROUP_VERSION_MAX));
         }
-        self.commits
     }
 }

@@ -13,20 +13,21 @@ use crate::clock::unix_ms;
 
 /// Maximum number of librdkafka's log messages that are printed.
 const LOG_MESSAGES_MAX: u32 = 20;
-/// The lifetime that librdkafka is told for an OAuth token, so that it asks for the token again within this time. The
-/// broker checks the real expiry.
-const TOKEN_LIFETIME_MS: i64 = 10_000;
+/// The lifetime that this program reports to librdkafka for every OAuth token, whatever the token's real expiry is.
+/// librdkafka therefore asks for a fresh token within this time. The broker checks the real expiry.
+const OAUTH_TOKEN_LIFETIME_MS: i64 = 10_000;
 static LOG_MESSAGE_COUNT: AtomicU32 = AtomicU32::new(0);
 
 pub(super) struct Callbacks<State> {
     pub statistics: Statistics,
-    /// The state for the callbacks that only a producer or only a consumer has.
-    pub state: State,
+    /// The state that is specific to the client's role: for a producer's delivery callback, or for a consumer's
+    /// rebalance callback.
+    pub role_state: State,
 }
 
 impl<State> Callbacks<State> {
-    pub(super) fn new(state: State) -> Self {
-        Self { statistics: Statistics::default(), state }
+    pub(super) fn new(role_state: State) -> Self {
+        Self { statistics: Statistics::default(), role_state }
     }
 }
 
@@ -36,7 +37,7 @@ impl<State: Send + Sync> ClientContext for Callbacks<State> {
     fn generate_oauth_token(&self, config: Option<&str>) -> Result<OAuthToken, Box<dyn std::error::Error>> {
         let token = kafka_client::Token::from_librdkafka(config.ok_or("give a token with --command-config")?).read()?;
         let token = token.expose().to_owned();
-        Ok(OAuthToken { token, principal_name: CLIENT_ID.to_owned(), lifetime_ms: unix_ms() + TOKEN_LIFETIME_MS })
+        Ok(OAuthToken { token, principal_name: CLIENT_ID.to_owned(), lifetime_ms: unix_ms() + OAUTH_TOKEN_LIFETIME_MS })
     }
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
@@ -46,7 +47,7 @@ impl<State: Send + Sync> ClientContext for Callbacks<State> {
     }
 
     fn stats_raw(&self, json: &[u8]) {
-        if let Err(error) = self.statistics.add(json) {
+        if let Err(error) = self.statistics.add_report(json) {
             print_log_message(&format!("cannot read the statistics: {error}"));
         }
     }

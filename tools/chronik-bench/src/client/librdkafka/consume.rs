@@ -14,48 +14,55 @@ use super::callbacks::Callbacks;
 use super::statistics::FinalReportWait;
 use super::{consumer_config, error_name};
 use crate::client::Plan;
-use crate::client::consumer::{Assignment, Consumer, POLL_TIME, ReceivedRecord};
+use crate::client::consumer::{Assignment, Consumer, POLL_TIMEOUT, ReceivedRecord};
 use crate::traffic::Traffic;
 
 /// The most records that one poll delivers, like Java's `max.poll.records`. librdkafka itself returns one record at a
 /// time.
 const POLL_RECORDS_MAX: usize = 500;
 
-pub(crate) struct Reader {
+pub(crate) struct LibrdkafkaConsumer {
     plan: Arc<Plan>,
-    consumer: BaseConsumer<Callbacks<Membership>>,
+    consumer: BaseConsumer<Callbacks<GroupAssignment>>,
     /// The partitions to read. A fixed range is removed once it has been read to its end.
     assignment: Assignment,
-    has_started: bool,
-    has_uncommitted: bool,
+    is_assigned_or_subscribed: bool,
+    has_uncommitted_offsets: bool,
     committed_at: Instant,
 }
 
 #[derive(Default)]
-struct Membership {
-    partitions: AtomicUsize,
+struct GroupAssignment {
+    partition_count: AtomicUsize,
 }
 
-impl ConsumerContext for Callbacks<Membership> {
+impl ConsumerContext for Callbacks<GroupAssignment> {
     fn post_rebalance(&self, consumer: &BaseConsumer<Self>, _: &Rebalance<'_>) {
-        self.state.partitions.store(consumer.assignment().map_or(0, |list| list.count()), Ordering::Relaxed);
+        self.role_state.partition_count.store(consumer.assignment().map_or(0, |list| list.count()), Ordering::Relaxed);
     }
 }
 
-impl Reader {
+impl LibrdkafkaConsumer {
     pub(crate) fn connect(plan: &Arc<Plan>, assignment: Assignment) -> Result<Self> {
         let group = match &assignment {
             Assignment::Fixed(_) => None,
             Assignment::ByGroup(group) => Some(group.name.as_str()),
         };
         let consumer = consumer_config(plan, group)?
-            .create_with_context(Callbacks::new(Membership::default()))
+            .create_with_context(Callbacks::new(GroupAssignment::default()))
             .context("cannot make a librdkafka consumer")?;
         let committed_at = Instant::now();
-        Ok(Self { plan: plan.clone(), consumer, assignment, has_started: false, has_uncommitted: false, committed_at })
+        Ok(Self {
+            plan: plan.clone(),
+            consumer,
+            assignment,
+            is_assigned_or_subscribed: false,
+            has_uncommitted_offsets: false,
+            committed_at,
+        })
     }
 
-    fn start(&self) -> KafkaResult<()> {
+    fn assign_or_subscribe(&self) -> KafkaResult<()> {
         let topics = &self.plan.topics;
         let Assignment::Fixed(ranges) = &self.assignment else {
             return self.consumer.subscribe(&Vec::from_iter(topics.names.iter().map(String::as_str)));
@@ -69,12 +76,13 @@ impl Reader {
     }
 
     /// Handles the next record or event, and returns whether there was one.
-    fn read(&mut self, timeout: Duration, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> KafkaResult<bool> {
+    fn poll_one(&mut self, timeout: Duration, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> KafkaResult<bool> {
         let message = match (self.consumer.poll(timeout), &mut self.assignment) {
             (None, _) => return Ok(false),
-            // If a range's last offset holds a transaction marker, no record shows that the range is read, but this
-            // event does. The event names no topic, so it is used only with a single topic. The numbered topics of
-            // `--topics` have no markers.
+            // The end-of-partition event also finishes a fixed range. This is needed if the range's last offset holds a
+            // transaction marker, because no record with that offset ever arrives. The event does not name its topic,
+            // so it is used only if the run has one topic. The topics that `--topics` creates have no transaction
+            // markers.
             (Some(Err(KafkaError::PartitionEOF(index))), Assignment::Fixed(ranges)) => {
                 let partition = index.unsigned_abs();
                 if self.plan.options.topics == 1 && ranges.get(&partition).is_some_and(|it| it.end != i64::MAX) {
@@ -89,7 +97,7 @@ impl Reader {
         };
         let offset = message.offset();
         match &mut self.assignment {
-            Assignment::ByGroup(_) => self.has_uncommitted = true,
+            Assignment::ByGroup(_) => self.has_uncommitted_offsets = true,
             Assignment::Fixed(ranges) => match ranges.get(&partition) {
                 None => return Ok(true),
                 Some(range) if offset + 1 >= range.end => {
@@ -103,16 +111,16 @@ impl Reader {
     }
 
     fn read_and_commit(&mut self, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> KafkaResult<()> {
-        if !std::mem::replace(&mut self.has_started, true) {
-            self.start()?;
+        if !std::mem::replace(&mut self.is_assigned_or_subscribed, true) {
+            self.assign_or_subscribe()?;
         }
         for count in 0..POLL_RECORDS_MAX {
-            if !self.read(if count == 0 { POLL_TIME } else { Duration::ZERO }, on_record)? {
+            if !self.poll_one(if count == 0 { POLL_TIMEOUT } else { Duration::ZERO }, on_record)? {
                 break;
             }
         }
-        if self.has_uncommitted && self.committed_at.elapsed() >= self.plan.options.commit_interval() {
-            self.has_uncommitted = false;
+        if self.has_uncommitted_offsets && self.committed_at.elapsed() >= self.plan.options.commit_interval() {
+            self.has_uncommitted_offsets = false;
             self.committed_at = Instant::now();
             self.consumer.commit_consumer_state(CommitMode::Async)?;
         }
@@ -120,7 +128,7 @@ impl Reader {
     }
 }
 
-impl Consumer for Reader {
+impl Consumer for LibrdkafkaConsumer {
     fn poll(&mut self, on_record: &mut dyn FnMut(ReceivedRecord<'_>)) -> Result<(), String> {
         use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure};
         self.read_and_commit(on_record).or_else(|error| match error.rdkafka_error_code() {
@@ -130,10 +138,10 @@ impl Consumer for Reader {
         })
     }
 
-    fn partitions(&self) -> usize {
+    fn unfinished_partition_count(&self) -> usize {
         match &self.assignment {
             Assignment::Fixed(ranges) => ranges.len(),
-            Assignment::ByGroup(_) => self.consumer.context().state.partitions.load(Ordering::Relaxed),
+            Assignment::ByGroup(_) => self.consumer.context().role_state.partition_count.load(Ordering::Relaxed),
         }
     }
 
@@ -142,8 +150,8 @@ impl Consumer for Reader {
         let _ = self.consumer.assignment().and_then(|all| self.consumer.pause(&all));
         let callbacks = self.consumer.context();
         let final_report = FinalReportWait::from_now(&self.plan);
-        while final_report.is_awaited(&callbacks.statistics) {
-            self.consumer.poll(POLL_TIME);
+        while final_report.must_keep_waiting(&callbacks.statistics) {
+            self.consumer.poll(POLL_TIMEOUT);
         }
         callbacks.statistics.consumer_traffic()
     }

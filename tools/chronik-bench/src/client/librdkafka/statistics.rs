@@ -14,9 +14,10 @@ use crate::client::Plan;
 use crate::interrupt;
 use crate::traffic::Traffic;
 
-/// Returns the interval between librdkafka's statistics reports. A short one shortens the wait for the last report at
-/// the end of a run, but each report costs time for every partition of every client.
-pub(super) fn interval(plan: &Plan) -> Duration {
+/// Returns the interval between librdkafka's statistics reports. A short interval shortens the wait for the last report
+/// at the end of a run. But each report costs processor time for every partition of every client, so the interval grows
+/// with the number of clients and partitions.
+pub(super) fn report_interval(plan: &Plan) -> Duration {
     let options = &plan.options;
     let clients = u64::from(options.producers()) + options.groups.unwrap_or(1) * u64::from(options.consumers);
     let by_cost = Duration::from_micros(250 * clients * (100 + u64::from(plan.topics.partitions())));
@@ -28,32 +29,32 @@ pub(super) fn interval(plan: &Plan) -> Duration {
 struct Report {
     /// When the report was made, in microseconds of CLOCK_MONOTONIC.
     ts: i64,
-    brokers: BTreeMap<String, Broker>,
-    topics: BTreeMap<String, Topic>,
+    brokers: BTreeMap<String, BrokerStats>,
+    topics: BTreeMap<String, TopicStats>,
 }
 
 #[derive(Default, Deserialize)]
-struct Broker {
+struct BrokerStats {
     txbytes: u64,
     rxbytes: u64,
-    req: Requests,
-    throttle: SinceLastReport,
+    req: RequestCounts,
+    throttle: SamplesSinceLastReport,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Requests {
+struct RequestCounts {
     offset_commit: u64,
     fetch: u64,
 }
 
 #[derive(Deserialize)]
-struct Topic {
-    batchcnt: SinceLastReport,
+struct TopicStats {
+    batchcnt: SamplesSinceLastReport,
 }
 
 #[derive(Default, Deserialize)]
-struct SinceLastReport {
+struct SamplesSinceLastReport {
     cnt: u64,
     sum: u64,
 }
@@ -64,18 +65,18 @@ pub(super) struct Statistics(Mutex<Totals>);
 #[derive(Default)]
 struct Totals {
     traffic: Traffic,
-    reported_at_us: i64,
-    brokers: BTreeMap<String, Broker>,
+    last_report_at_us: i64,
+    last_report_by_broker: BTreeMap<String, BrokerStats>,
 }
 
 impl Statistics {
-    pub(super) fn add(&self, json: &[u8]) -> serde_json::Result<()> {
+    pub(super) fn add_report(&self, json: &[u8]) -> serde_json::Result<()> {
         let report: Report = serde_json::from_slice(json)?;
         let mut totals = self.lock();
         // librdkafka forgets a broker that leaves the cluster, and counts from 0 when it returns.
         let growth = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
         for (name, broker) in &report.brokers {
-            let before = totals.brokers.remove(name).unwrap_or_default();
+            let before = totals.last_report_by_broker.remove(name).unwrap_or_default();
             totals.traffic.sent_bytes += growth(broker.txbytes, before.txbytes);
             totals.traffic.received_bytes += growth(broker.rxbytes, before.rxbytes);
             totals.traffic.fetches += growth(broker.req.fetch, before.req.fetch);
@@ -86,8 +87,8 @@ impl Statistics {
             totals.traffic.batches += topic.batchcnt.cnt;
             totals.traffic.records += topic.batchcnt.sum;
         }
-        totals.brokers = report.brokers;
-        totals.reported_at_us = report.ts;
+        totals.last_report_by_broker = report.brokers;
+        totals.last_report_at_us = report.ts;
         Ok(())
     }
 
@@ -104,21 +105,23 @@ impl Statistics {
     }
 }
 
-/// Tells whether librdkafka has delivered a statistics report that was made after this value was created, and so covers
-/// the whole run.
+/// The wait, at the end of a run, for librdkafka's next statistics report. Only a report that was made after the wait
+/// began covers the whole run.
 pub(super) struct FinalReportWait {
-    after_us: i64,
+    began_at_us: i64,
     deadline: Instant,
 }
 
 impl FinalReportWait {
     pub(super) fn from_now(plan: &Plan) -> Self {
         let now = clock_gettime(ClockId::Monotonic);
-        let deadline = Instant::now() + interval(plan) + Duration::from_secs(5);
-        Self { after_us: now.tv_sec * 1_000_000 + now.tv_nsec / 1000, deadline }
+        let deadline = Instant::now() + report_interval(plan) + Duration::from_secs(5);
+        Self { began_at_us: now.tv_sec * 1_000_000 + now.tv_nsec / 1000, deadline }
     }
 
-    pub(super) fn is_awaited(&self, statistics: &Statistics) -> bool {
-        statistics.lock().reported_at_us < self.after_us && Instant::now() < self.deadline && !interrupt::is_requested()
+    pub(super) fn must_keep_waiting(&self, statistics: &Statistics) -> bool {
+        statistics.lock().last_report_at_us < self.began_at_us
+            && Instant::now() < self.deadline
+            && !interrupt::is_requested()
     }
 }

@@ -11,25 +11,27 @@ use kafka_protocol::messages::{ProduceResponse, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion};
 
 use super::Client;
-use super::lane::{Lane, RequestKind, SentBatch};
-use crate::client::connection::InFlight;
+use super::lane::{BrokerConnection, RequestKind, SentBatch};
+use crate::client::connection::InFlightRequest;
 use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
 use crate::sys::Ready;
 
 impl Client {
     /// Reads from a connection and handles all complete answers.
-    pub(super) fn receive(&mut self, place: usize, ready: &Ready, recorder: &SharedRecorder) -> Result<()> {
-        let read = self.lanes[place].connection.on_ready(ready, &mut self.scratch);
+    pub(super) fn receive(&mut self, connection_index: usize, ready: &Ready, recorder: &SharedRecorder) -> Result<()> {
+        let read = self.connections[connection_index].connection.on_ready(ready, &mut self.read_buffer);
         let now_ns = now_ns();
-        while let Some((request, answer)) = self.lanes[place].connection.next_answer()? {
-            self.outstanding -= request.kind.outstanding();
+        while let Some((request, answer)) = self.connections[connection_index].connection.next_answer()? {
+            self.outstanding_records -= request.kind.record_count_or_one();
             match &request.kind {
                 // Only the time of this answer matters, not its content.
                 RequestKind::Probe => {
                     recorder.lock().on_probe(request.due_ns, now_ns);
                 }
-                RequestKind::Produce(parts) => self.on_produced(place, &request, parts, answer, now_ns, recorder)?,
+                RequestKind::Produce(parts) => {
+                    self.on_produced(connection_index, &request, parts, answer, now_ns, recorder)?
+                }
             }
         }
         read
@@ -37,8 +39,8 @@ impl Client {
 
     fn on_produced(
         &mut self,
-        place: usize,
-        request: &InFlight<RequestKind>,
+        connection_index: usize,
+        request: &InFlightRequest<RequestKind>,
         parts: &[SentBatch],
         mut answer: Bytes,
         now_ns: u64,
@@ -59,21 +61,21 @@ impl Client {
             let result = results.get(place_asked).filter(is_it).or_else(|| results.iter().find(is_it));
             match result {
                 Some(result) if result.error_code == 0 => {
-                    recorder.on_answer(request.due_ns, now_ns, Counts { messages: part.records, bytes: part.bytes });
+                    let counts = Counts { messages: part.record_count, bytes: part.value_bytes };
+                    recorder.on_answer(request.due_ns, now_ns, counts);
                     if self.plan.options.audit {
-                        let lane = self.lanes[place].id;
-                        let base_offset = result.base_offset;
-                        let base_sequence = part.base_sequence;
-                        self.ledger.on_acknowledged(part.partition, base_offset, lane, base_sequence, part.records);
+                        let lane = self.connections[connection_index].audit_id;
+                        let SentBatch { partition, first_audit_sequence: sequence, record_count, .. } = *part;
+                        self.ledger.on_acknowledged(partition, result.base_offset, lane, sequence, record_count);
                     }
                 }
                 Some(result) => {
                     failed = true;
-                    recorder.on_failure(&wire::error_name(result.error_code), part.records);
+                    recorder.on_failure(&wire::error_name(result.error_code), part.record_count);
                 }
                 None => {
                     failed = true;
-                    recorder.on_failure("MissingInAnswer", part.records);
+                    recorder.on_failure("MissingInAnswer", part.record_count);
                 }
             }
         }
@@ -81,7 +83,7 @@ impl Client {
         if failed {
             self.pause();
         } else if self.plan.options.probe {
-            self.send_probe(place);
+            self.send_probe(connection_index);
         }
         Ok(())
     }
@@ -90,13 +92,13 @@ impl Client {
     pub(super) fn take_written(&mut self, recorder: &SharedRecorder) -> bool {
         let now_ns = now_ns();
         let mut any = false;
-        for Lane { connection, .. } in &mut self.lanes {
-            while let Some(request) = connection.next_written() {
+        for BrokerConnection { connection, .. } in &mut self.connections {
+            while let Some(request) = connection.pop_written_request() {
                 any = true;
-                self.outstanding -= request.kind.outstanding();
+                self.outstanding_records -= request.kind.record_count_or_one();
                 if let RequestKind::Produce(parts) = &request.kind {
                     for part in parts {
-                        let counts = Counts { messages: part.records, bytes: part.bytes };
+                        let counts = Counts { messages: part.record_count, bytes: part.value_bytes };
                         recorder.lock().on_answer(request.due_ns, now_ns, counts);
                     }
                 }

@@ -19,7 +19,7 @@ use super::ThreadState;
 use crate::client::Plan;
 use crate::client::connection::Connection;
 use crate::client::java_like::accumulator::{Accumulator, Batch, BatchSettings};
-use crate::client::java_like::brokers::Brokers;
+use crate::client::java_like::brokers::ClusterMetadata;
 use crate::client::source::{Record, RecordGenerator};
 use crate::clock::{nanoseconds, now_ns, unix_ms};
 use crate::figures::{Counts, SharedRecorder};
@@ -27,85 +27,105 @@ use crate::options::{JAVA_BATCH_BYTES, JAVA_IN_FLIGHT};
 use crate::sys::Ready;
 use crate::wait;
 
-/// The highest Produce version that this client sends. It names topics by name, and does not support topic ids.
+/// The highest Produce version that this client sends. The client identifies topics by name, and does not support topic
+/// ids.
 const PRODUCE_VERSION_MAX: i16 = 11;
 const INIT_PRODUCER_ID_VERSION_MAX: i16 = 4;
-/// Java's `request.timeout.ms`. If `--timeout` is longer, a batch that a silent leader never answers can be retried at
-/// the next leader.
+/// The longest wait for a response: the default of `request.timeout.ms` in Java's producer. If `--timeout` is longer
+/// than this, a batch whose leader never answers still has time for a retry at a new leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of producing one batch: its base offset, or the error.
-type BatchResult = Result<i64, ResponseError>;
+type BaseOffsetResult = Result<i64, ResponseError>;
 
 pub(super) struct Producer {
-    source: RecordGenerator,
+    generator: RecordGenerator,
     accumulator: Accumulator,
-    /// The connections, by broker id. Each request in flight keeps its batches, sorted by partition.
+    /// The connections, by broker id. A connection stores the batches of each request in flight, sorted by partition,
+    /// so that they can be counted or retried when the response arrives.
     connections: BTreeMap<i32, Connection<Vec<Batch>>>,
-    version: i16,
-    outstanding: u64,
+    produce_version: i16,
+    outstanding_records: u64,
 }
 
 impl Producer {
-    pub(super) fn connect(plan: &Plan, number: u32, bootstrap: &mut Wire, brokers: &mut Brokers) -> Result<Self> {
+    pub(super) fn connect(
+        plan: &Plan,
+        producer_number: u32,
+        bootstrap: &mut Wire,
+        cluster: &mut ClusterMetadata,
+    ) -> Result<Self> {
         let options = &plan.options;
         let settings = BatchSettings {
-            batch_bytes: options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES) as usize,
+            batch_bytes_max: options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES) as usize,
             linger_ns: (options.linger_ms * 1e6) as u64,
             compression: options.compression.into(),
-            origin_unix_ms: unix_ms() - (now_ns() / 1_000_000) as i64,
+            clock_origin_unix_ms: unix_ms() - (now_ns() / 1_000_000) as i64,
         };
-        let identity = options.idempotence.then(|| init_producer_id(bootstrap)).transpose()?;
-        let source = RecordGenerator::new(plan, number);
-        let leaders = BTreeSet::from_iter(source.partitions().flatten().map(|partition| brokers.leader(partition)));
-        let connections = leaders.into_iter().map(|id| Ok((id, brokers.connect(id)?))).collect::<Result<_>>()?;
-        let version = brokers.version::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
-        Ok(Self { source, accumulator: Accumulator::new(settings, identity), connections, version, outstanding: 0 })
+        let producer_id_and_epoch = options.idempotence.then(|| init_producer_id(bootstrap)).transpose()?;
+        let generator = RecordGenerator::new(plan, producer_number);
+        let leaders =
+            BTreeSet::from_iter(generator.partition_ranges().flatten().map(|partition| cluster.leader(partition)));
+        let connections = leaders.into_iter().map(|id| Ok((id, cluster.connect(id)?))).collect::<Result<_>>()?;
+        let produce_version = cluster.agreed_version::<ProduceRequest>(PRODUCE_VERSION_MAX)?;
+        Ok(Self {
+            generator,
+            accumulator: Accumulator::new(settings, producer_id_and_epoch),
+            connections,
+            produce_version,
+            outstanding_records: 0,
+        })
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.outstanding == 0
+        self.outstanding_records == 0
     }
 
     /// Generates this producer's next record in the buffer `record`, and appends it to a batch.
-    pub(super) fn append(&mut self, record: &mut Record, due_ns: u64, now_ns: u64, shared: &mut ThreadState) {
-        self.source.fill(&shared.plan, due_ns, record);
-        shared.buffered_bytes += self.accumulator.append(record, shared.brokers.leader(record.partition), now_ns);
-        shared.outstanding += 1;
-        self.outstanding += 1;
+    pub(super) fn append_record(&mut self, record: &mut Record, due_ns: u64, now_ns: u64, shared: &mut ThreadState) {
+        self.generator.generate_into(&shared.plan, due_ns, record);
+        shared.buffered_bytes += self.accumulator.append(record, shared.cluster.leader(record.partition), now_ns);
+        shared.outstanding_records += 1;
+        self.outstanding_records += 1;
     }
 
     /// Sends the requests that are ready, and returns the time at which the next request will be ready.
-    pub(super) fn send_ready(&mut self, shared: &mut ThreadState, recorder: &SharedRecorder) -> u64 {
+    pub(super) fn send_ready_requests(&mut self, shared: &mut ThreadState, recorder: &SharedRecorder) -> u64 {
         let now_ns = now_ns();
-        self.accumulator.resume(now_ns, |partition| {
-            shared.brokers.refresh_leaders();
-            shared.brokers.leader(partition)
+        self.accumulator.resume_after_backoff(now_ns, |partition| {
+            shared.cluster.refresh_leaders();
+            shared.cluster.leader(partition)
         });
-        while let Some((leader, _)) = self.next_request(&shared.plan).filter(|(_, ready_ns)| *ready_ns <= now_ns) {
-            let batches = self.accumulator.drain(leader);
+        while let Some((leader, _)) =
+            self.next_leader_and_send_time(&shared.plan).filter(|(_, ready_ns)| *ready_ns <= now_ns)
+        {
+            let batches = self.accumulator.drain_for_request(leader);
             self.send(leader, batches, shared, recorder);
         }
         let timeout = shared.plan.options.timeout.min(REQUEST_TIMEOUT);
-        let is_broken = |_: &i32, it: &mut Connection<_>| it.write().is_err() || it.is_overdue(now_ns, timeout);
+        let is_broken =
+            |_: &i32, it: &mut Connection<_>| it.write().is_err() || it.has_overdue_request(now_ns, timeout);
         for (broker, connection) in Vec::from_iter(self.connections.extract_if(.., is_broken)) {
             self.on_connection_lost(broker, connection, shared, recorder);
         }
-        self.next_request(&shared.plan).map_or(u64::MAX, |(_, ready_ns)| ready_ns)
+        self.next_leader_and_send_time(&shared.plan).map_or(u64::MAX, |(_, ready_ns)| ready_ns)
     }
 
     /// Returns the leader whose request is ready first, and the time at which it is ready. Leaders whose connections
     /// are at the in-flight limit are left out.
-    fn next_request(&self, plan: &Plan) -> Option<(i32, u64)> {
+    fn next_leader_and_send_time(&self, plan: &Plan) -> Option<(i32, u64)> {
         let in_flight_max = plan.options.in_flight.unwrap_or(JAVA_IN_FLIGHT) as usize;
         let has_room = |leader| self.connections.get(&leader).is_none_or(|it| it.has_room(in_flight_max));
-        self.accumulator.waiting_leaders().filter(|(leader, _)| has_room(*leader)).min_by_key(|(_, ready_ns)| *ready_ns)
+        self.accumulator
+            .send_times_by_leader()
+            .filter(|(leader, _)| has_room(*leader))
+            .min_by_key(|(_, ready_ns)| *ready_ns)
     }
 
     fn send(&mut self, leader: i32, batches: Vec<Batch>, shared: &mut ThreadState, recorder: &SharedRecorder) {
         let connection = match self.connections.entry(leader) {
             Entry::Occupied(open) => Ok(open.into_mut()),
-            Entry::Vacant(place) => shared.brokers.connect(leader).map(|connection| place.insert(connection)),
+            Entry::Vacant(place) => shared.cluster.connect(leader).map(|connection| place.insert(connection)),
         };
         let Ok(connection) = connection else { return self.on_unanswered(batches, shared, recorder) };
         let options = &shared.plan.options;
@@ -120,26 +140,26 @@ impl Producer {
             .with_topic_data(topics.into_iter().map(topic).collect());
         shared.traffic.batches += batches.len() as u64;
         shared.traffic.records += batches.iter().map(|batch| batch.records.len() as u64).sum::<u64>();
-        shared.traffic.sent_bytes += connection.send(&request, self.version, batches);
+        shared.traffic.sent_bytes += connection.queue_request(&request, self.produce_version, batches);
     }
 
     /// Returns the sockets on which a response is awaited, each with its broker id.
-    pub(super) fn interests(&self) -> impl Iterator<Item = (i32, PollFd<'_>)> {
+    pub(super) fn awaited_sockets(&self) -> impl Iterator<Item = (i32, PollFd<'_>)> {
         let waiting = self.connections.iter().filter(|(_, connection)| !connection.in_flight.is_empty());
         waiting.map(|(broker, connection)| (*broker, connection.interest()))
     }
 
     pub(super) fn on_ready(&mut self, broker: i32, ready: &Ready, shared: &mut ThreadState, recorder: &SharedRecorder) {
         let Some(mut connection) = self.connections.remove(&broker) else { return };
-        let read = connection.on_ready(ready, &mut shared.scratch);
-        if self.take_answers(&mut connection, shared, recorder).and(read).is_ok() {
+        let read = connection.on_ready(ready, &mut shared.read_buffer);
+        if self.handle_responses(&mut connection, shared, recorder).and(read).is_ok() {
             self.connections.insert(broker, connection);
         } else {
             self.on_connection_lost(broker, connection, shared, recorder);
         }
     }
 
-    fn take_answers(
+    fn handle_responses(
         &mut self,
         connection: &mut Connection<Vec<Batch>>,
         shared: &mut ThreadState,
@@ -147,8 +167,8 @@ impl Producer {
     ) -> Result<()> {
         while let Some((request, mut frame)) = connection.next_answer()? {
             // A response that cannot be decoded is treated as empty, so all batches of its request fail.
-            let response =
-                wire::decode::<ProduceRequest>(&mut frame, self.version, request.correlation_id).unwrap_or_default();
+            let response = wire::decode::<ProduceRequest>(&mut frame, self.produce_version, request.correlation_id)
+                .unwrap_or_default();
             shared.traffic.on_throttled(response.throttle_time_ms);
             let batch_results = batch_results(&request.kind, &response, &shared.plan);
             for (batch, outcome) in request.kind.into_iter().zip(batch_results) {
@@ -165,7 +185,7 @@ impl Producer {
         shared: &mut ThreadState,
         recorder: &SharedRecorder,
     ) {
-        shared.brokers.avoid_for_lookups(broker);
+        shared.cluster.avoid_for_lookups(broker);
         for request in connection.in_flight {
             self.on_unanswered(request.kind, shared, recorder);
         }
@@ -181,7 +201,7 @@ impl Producer {
     fn on_batch_result(
         &mut self,
         mut batch: Batch,
-        outcome: BatchResult,
+        outcome: BaseOffsetResult,
         shared: &mut ThreadState,
         recorder: &SharedRecorder,
     ) {
@@ -197,11 +217,11 @@ impl Producer {
             Ok(base_offset) => {
                 self.accumulator.on_acknowledged(&batch);
                 let mut recorder = recorder.lock();
-                for (due_ns, bytes) in &batch.records {
-                    recorder.on_answer(*due_ns, now_ns, Counts { messages: 1, bytes: u64::from(*bytes) });
+                for record in &batch.records {
+                    recorder.on_answer(record.due_ns, now_ns, Counts { messages: 1, bytes: record.value_bytes.into() });
                 }
                 if options.audit {
-                    let lane = self.source.lane;
+                    let lane = self.generator.producer_number;
                     shared.ledger.on_acknowledged(
                         batch.partition,
                         base_offset,
@@ -214,23 +234,23 @@ impl Producer {
             Err(error) => {
                 let is_out_of_sequence =
                     matches!(error, ResponseError::OutOfOrderSequenceNumber | ResponseError::UnknownProducerId);
-                let follows_failure = is_out_of_sequence && self.accumulator.has_failed(batch.partition);
+                let follows_failure = is_out_of_sequence && self.accumulator.has_failed_batch(batch.partition);
                 if has_time && (error.is_retriable() || follows_failure) {
-                    batch.may_be_appended = !is_out_of_sequence;
+                    batch.may_be_in_log = !is_out_of_sequence;
                     return self.accumulator.retry(batch, now_ns);
                 }
                 self.accumulator.give_up(&batch, now_ns);
                 recorder.lock().on_failure(&error.to_string(), count);
             }
         }
-        self.outstanding -= count;
-        shared.outstanding -= count;
-        shared.buffered_bytes -= batch.bytes;
+        self.outstanding_records -= count;
+        shared.outstanding_records -= count;
+        shared.buffered_bytes -= batch.uncompressed_bytes;
     }
 }
 
 /// Returns the result for each of `batches`, in their order. A batch that the response does not mention has failed.
-fn batch_results(batches: &[Batch], response: &ProduceResponse, plan: &Plan) -> Vec<BatchResult> {
+fn batch_results(batches: &[Batch], response: &ProduceResponse, plan: &Plan) -> Vec<BaseOffsetResult> {
     let mut batch_results = vec![Err(ResponseError::UnknownServerError); batches.len()];
     for topic in &response.responses {
         for result in &topic.partition_responses {
