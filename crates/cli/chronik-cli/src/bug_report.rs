@@ -20,7 +20,7 @@ use operator::table::printable;
 use operator::{Common, Outcome, note};
 use serde_json::json;
 
-use crate::output_file::{OutputFile, PRIVATE_MODE, timestamped_name};
+use crate::output_file::{OutputFile, PRIVATE_FILE_MODE, timestamped_name};
 use crate::process::BrokerProcess;
 use crate::terminal::show;
 
@@ -66,13 +66,14 @@ impl Section {
 }
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let default = || timestamped_name(&format!("bug-report-{}", machine::name()), "txt");
-    let file = OutputFile::new(args.output.clone().unwrap_or_else(default), PRIVATE_MODE)?;
+    let default = || timestamped_name(&format!("bug-report-{}", machine::host_name()), "txt");
+    let file = OutputFile::new(args.output.clone().unwrap_or_else(default), PRIVATE_FILE_MODE)?;
     note("examining this machine");
     let mut sections = machine::sections();
     sections.extend(args.sections_of_brokers());
-    sections
-        .extend(args.log.iter().map(|path| Section::new(format!("log {}", path.display()), capture::broker_log(path))));
+    sections.extend(
+        args.log.iter().map(|path| Section::new(format!("log {}", path.display()), capture::read_broker_log(path))),
+    );
     note(format_args!("asking {}", args.common.client().cluster_name()));
     sections.extend(cluster::sections(&args.common));
 
@@ -85,16 +86,20 @@ pub(crate) fn run(args: &Args) -> Outcome {
 
     let now = chrono::Utc::now().format("%F %T UTC");
     let mut report =
-        format!("Bug report of {}, {now}, by chronik {}\n\n{contents}", machine::name(), program::version::text());
+        format!("Bug report of {}, {now}, by chronik {}\n\n{contents}", machine::host_name(), program::version::text());
     report.extend(collected.iter().map(|(title, text)| format!("\n===== {title} =====\n{text}\n")));
     file.write(report.as_bytes())?;
 
     let json = json!({
-        "file": file.name(),
+        "file": file.display_path(),
         "parts": Vec::from_iter(collected.iter().map(|(title, _)| title)),
         "missing": Vec::from_iter(missing.iter().map(|(title, why)| json!({"part": title, "why": why}))),
     });
-    show(&args.common, json, format_args!("{contents}\n{ADVICE_BEFORE_SENDING}\n\nwrote {}", printable(&file.name())))
+    show(
+        &args.common,
+        json,
+        format_args!("{contents}\n{ADVICE_BEFORE_SENDING}\n\nwrote {}", printable(&file.display_path())),
+    )
 }
 
 impl Args {

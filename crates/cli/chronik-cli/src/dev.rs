@@ -19,7 +19,7 @@ use operator::{Outcome, Verdict, note};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use crate::Result;
-use crate::process::{SERVER_PROGRAM, installed_server};
+use crate::process::{SERVER_PROGRAM, installed_server_path};
 use crate::profile::{self, DEV, DevProfile, at};
 use crate::stop::Stop;
 use crate::terminal::{say, table};
@@ -135,7 +135,7 @@ impl Args {
             }
         }
         let log = folder.join(format!("broker-{id}.log"));
-        let mut command = Command::new(installed_server());
+        let mut command = Command::new(installed_server_path());
         command.args(flags.split(' ')).args(self.set.iter().flat_map(|setting| ["--set", setting])).current_dir(folder);
         command
             .env_clear()

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use tempfile::NamedTempFile;
 
-pub(crate) const PUBLIC_MODE: u32 = 0o666;
-pub(crate) const PRIVATE_MODE: u32 = 0o600;
+pub(crate) const PUBLIC_FILE_MODE: u32 = 0o666;
+pub(crate) const PRIVATE_FILE_MODE: u32 = 0o600;
 
 /// Returns the file name `STEM-DATE-TIME.EXTENSION`, so that a run does not overwrite the output of an earlier one.
 pub(crate) fn timestamped_name(stem: &str, extension: &str) -> PathBuf {
@@ -26,29 +26,29 @@ pub(crate) struct OutputFile {
 impl OutputFile {
     pub(crate) fn new(path: PathBuf, mode: u32) -> Result<OutputFile, String> {
         let file = OutputFile { path, mode };
-        file.create_draft().map_err(|error| file.explain(&error))?;
+        file.create_temporary_file().map_err(|error| file.explain_error(&error))?;
         Ok(file)
     }
 
-    pub(crate) fn name(&self) -> String {
+    pub(crate) fn display_path(&self) -> String {
         self.path.display().to_string()
     }
 
     pub(crate) fn write(&self, mut content: impl Read) -> Result<(), String> {
-        let written = self.create_draft().and_then(|draft| match draft {
+        let written = self.create_temporary_file().and_then(|draft| match draft {
             Some(mut draft) => {
                 io::copy(&mut content, &mut draft)?;
                 draft.persist(&self.path).map(drop).map_err(io::Error::from)
             }
             None => io::copy(&mut content, &mut File::create(&self.path)?).map(drop),
         });
-        written.map_err(|error| self.explain(&error))
+        written.map_err(|error| self.explain_error(&error))
     }
 
     /// Creates the temporary file that is later renamed to the output path. Returns `None` if that path is a link, a
     /// pipe or a device, such as `/dev/stdout`, which a rename would destroy.
-    fn create_draft(&self) -> io::Result<Option<NamedTempFile>> {
-        if self.path.is_dir() || self.name().ends_with('/') {
+    fn create_temporary_file(&self) -> io::Result<Option<NamedTempFile>> {
+        if self.path.is_dir() || self.display_path().ends_with('/') {
             return Err(ErrorKind::IsADirectory.into());
         }
         if fs::symlink_metadata(&self.path).is_ok_and(|found| !found.is_file()) {
@@ -58,11 +58,12 @@ impl OutputFile {
         tempfile::Builder::new().permissions(Permissions::from_mode(self.mode)).tempfile_in(folder).map(Some)
     }
 
-    /// Words an error for the user. The error's own text is not used, because it names the temporary file.
-    fn explain(&self, error: &io::Error) -> String {
+    /// Returns the error message for the user. The text of `error` is not used, because it names the temporary file
+    /// instead of the output file.
+    fn explain_error(&self, error: &io::Error) -> String {
         match error.kind() {
-            ErrorKind::NotFound => format!("cannot write {}: its folder does not exist", self.name()),
-            kind => format!("cannot write {}: {kind}", self.name()),
+            ErrorKind::NotFound => format!("cannot write {}: its folder does not exist", self.display_path()),
+            kind => format!("cannot write {}: {kind}", self.display_path()),
         }
     }
 }

@@ -8,10 +8,10 @@ pub(crate) const SERVER_PROGRAM: &str = "chronik-server";
 /// the same name.
 pub(crate) const SHARD_THREAD_PREFIX: &str = "shard-";
 /// The name of an io_uring worker in the kernel is this prefix and the id of the thread that it works for.
-pub(crate) const WORKER_THREAD_PREFIX: &str = "iou-wrk-";
+pub(crate) const URING_WORKER_THREAD_PREFIX: &str = "iou-wrk-";
 
 /// The path of `chronik-server`: the one in this program's directory, or else the one in PATH.
-pub(crate) fn installed_server() -> PathBuf {
+pub(crate) fn installed_server_path() -> PathBuf {
     let beside = std::env::current_exe().map(|path| path.with_file_name(SERVER_PROGRAM));
     beside.ok().filter(|path| path.exists()).unwrap_or(SERVER_PROGRAM.into())
 }
@@ -23,42 +23,42 @@ pub(crate) struct BrokerProcess {
 
 impl BrokerProcess {
     pub(crate) fn all() -> Vec<BrokerProcess> {
-        let servers = tasks(Path::new("/proc")).into_iter().filter(|(_, name)| name == SERVER_PROGRAM);
-        servers.map(|(pid, _)| BrokerProcess { pid }).filter(|process| process.shards() > 0).collect()
+        let servers = task_ids_and_names(Path::new("/proc")).into_iter().filter(|(_, name)| name == SERVER_PROGRAM);
+        servers.map(|(pid, _)| BrokerProcess { pid }).filter(|process| process.shard_count() > 0).collect()
     }
 
     /// Parses the value of `--pid`. Any process with shard threads counts as a broker, whatever its program is called.
-    pub(crate) fn parse(text: &str) -> Result<BrokerProcess, String> {
-        let process = text.trim().parse().ok().map(|pid| BrokerProcess { pid });
-        let broker = process.filter(|process| process.shards() > 0);
+    pub(crate) fn parse(pid_text: &str) -> Result<BrokerProcess, String> {
+        let process = pid_text.trim().parse().ok().map(|pid| BrokerProcess { pid });
+        let broker = process.filter(|process| process.shard_count() > 0);
         broker.ok_or_else(|| format!("no running broker has this process id; `pgrep -a {SERVER_PROGRAM}` lists them"))
     }
 
     /// The path of the file `name` in the process's directory in `/proc`.
-    pub(crate) fn file(self, name: &str) -> PathBuf {
+    pub(crate) fn proc_file(self, name: &str) -> PathBuf {
         format!("/proc/{}/{name}", self.pid).into()
     }
 
     /// Whether the process still runs. A zombie keeps its directory in `/proc`, but its command line is empty.
     pub(crate) fn is_running(self) -> bool {
-        fs::read(self.file("cmdline")).is_ok_and(|line| !line.is_empty())
+        fs::read(self.proc_file("cmdline")).is_ok_and(|line| !line.is_empty())
     }
 
-    pub(crate) fn shards(self) -> u32 {
-        let threads = tasks(&self.file("task"));
+    pub(crate) fn shard_count(self) -> u32 {
+        let threads = task_ids_and_names(&self.proc_file("task"));
         let numbers = threads.iter().filter_map(|(_, name)| number_after(SHARD_THREAD_PREFIX, name));
         numbers.max().map_or(0, |last| last + 1)
     }
 
     /// Returns the thread ids of a shard's executor, its blocking pool, and its io_uring workers in the kernel.
-    pub(crate) fn threads_of(self, shard: u32) -> Vec<u32> {
-        let threads = tasks(&self.file("task"));
+    pub(crate) fn thread_ids_of_shard(self, shard: u32) -> Vec<u32> {
+        let threads = task_ids_and_names(&self.proc_file("task"));
         let named = |prefix: &str, numbers: &[u32]| -> Vec<u32> {
             let is_wanted = |name| number_after(prefix, name).is_some_and(|number| numbers.contains(&number));
             threads.iter().filter(|(_, name)| is_wanted(name)).map(|(id, _)| *id).collect()
         };
         let own = named(SHARD_THREAD_PREFIX, &[shard]);
-        [named(WORKER_THREAD_PREFIX, &own), own].concat()
+        [named(URING_WORKER_THREAD_PREFIX, &own), own].concat()
     }
 }
 
@@ -67,7 +67,7 @@ fn number_after(prefix: &str, name: &str) -> Option<u32> {
 }
 
 /// The id and name of each process or thread in a folder of `/proc`.
-fn tasks(folder: &Path) -> Vec<(u32, String)> {
+fn task_ids_and_names(folder: &Path) -> Vec<(u32, String)> {
     let task = |entry: fs::DirEntry| {
         let id = entry.file_name().to_str()?.parse().ok()?;
         Some((id, fs::read_to_string(entry.path().join("comm")).ok()?.trim_end().to_owned()))

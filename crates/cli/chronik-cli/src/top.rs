@@ -27,7 +27,7 @@ pub(crate) struct Args {
     once: bool,
     /// The figure by which clients are ranked, and topics if they have it
     #[arg(long, value_name = "FIGURE", default_value = "bytes")]
-    sort: Sort,
+    sort: SortKey,
     /// The most rows of each table
     #[arg(short = 'n', long, value_name = "N", default_value_t = 20)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=ROWS_MAX as i64))]
@@ -40,7 +40,7 @@ pub(crate) struct Args {
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
-enum Sort {
+enum SortKey {
     Bytes,
     Produced,
     Consumed,
@@ -50,23 +50,23 @@ enum Sort {
 
 pub(crate) fn run(args: &Args) -> Outcome {
     let order = match args.sort {
-        Sort::Bytes => Order::Bytes,
-        Sort::Produced => Order::Produced,
-        Sort::Consumed => Order::Consumed,
-        Sort::Requests => Order::Requests,
-        Sort::Throttled => Order::Throttled,
+        SortKey::Bytes => Order::Bytes,
+        SortKey::Produced => Order::Produced,
+        SortKey::Consumed => Order::Consumed,
+        SortKey::Requests => Order::Requests,
+        SortKey::Throttled => Order::Throttled,
     };
     let selection = Selection { order, rows: args.rows.into() };
-    let mut brokers = BrokerConnections::find(&args.common, args.broker)?;
+    let mut brokers = BrokerConnections::discover(&args.common, args.broker)?;
     let load = brokers.read_load(selection)?;
     if args.once || args.common.json || !io::stdout().is_terminal() {
-        terminal::show(&args.common, json_of(&load), text::unabridged(&load))?;
+        terminal::show(&args.common, json_of(&load), text::full_tables(&load))?;
         return Ok(Verdict::fine_if(load.missing.is_empty()));
     }
     let mut latest = Ok(load);
-    while terminal::is_written(draw(latest, order))? {
+    while terminal::is_written(draw_screen(latest, order))? {
         std::thread::sleep(REFRESH_INTERVAL);
-        brokers.refresh();
+        brokers.refresh_broker_list();
         latest = brokers.read_load(selection);
     }
     Ok(Verdict::Fine)
@@ -83,7 +83,7 @@ fn json_of(load: &ClusterLoad) -> serde_json::Value {
 
 /// Overwrites the screen with the tables, or with the failure. The terminal's modes are not changed, so nothing needs
 /// restoring when a signal ends the process.
-fn draw(load: crate::Result<ClusterLoad>, order: Order) -> io::Result<()> {
+fn draw_screen(load: crate::Result<ClusterLoad>, order: Order) -> io::Result<()> {
     let size = rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_row > 0 && size.ws_col > 0);
     let width = size.map_or(80, |size| size.ws_col.into());
     let height = size.map_or(24, |size| size.ws_row.into());

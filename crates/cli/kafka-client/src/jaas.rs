@@ -22,13 +22,13 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
     if rest.is_empty() { Ok(options) } else { Err("text follows the semicolon; a client has one login module") }
 }
 
-/// Returns the JAAS entry `text` with its `keyTab` and `ticketCache` paths replaced by `change`. Returns `None` if no
+/// Returns the JAAS entry `text` with its `keyTab` and `ticketCache` paths replaced by `replace_path`. Returns `None` if no
 /// path has changed, or if `text` is not valid.
-pub(crate) fn with_paths(text: &str, change: impl Fn(&str) -> Option<PathBuf>) -> Option<String> {
+pub(crate) fn with_replaced_paths(text: &str, replace_path: impl Fn(&str) -> Option<PathBuf>) -> Option<String> {
     let given = options(text).ok()?;
     let mut changed = given.clone();
     for name in ["keyTab", "ticketCache"] {
-        let path = given.get(name).and_then(|path| change(path));
+        let path = given.get(name).and_then(|path| replace_path(path));
         changed.extend(path.map(|path| (name.to_owned(), path.display().to_string())));
     }
     let written = String::from_iter(changed.iter().map(|(name, value)| format!(" {name}={}", quoted(value))));

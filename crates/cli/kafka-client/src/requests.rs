@@ -30,7 +30,8 @@ pub use self::topics::*;
 pub use self::transactions::*;
 pub use crate::text;
 
-/// How long a broker may take for a request. It is less than a client waits for the response.
+/// The value for the `timeout_ms` field of requests, which limits how long the broker works on one. It is shorter than
+/// the time for which the client waits for the response.
 pub const TIMEOUT_MS: i32 = 25_000;
 
 pub fn topic_name(name: &str) -> TopicName {

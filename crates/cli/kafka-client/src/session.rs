@@ -16,7 +16,7 @@ const VERSION: i16 = 1;
 /// Java's client reserves the highest ids for SASL too.
 const CORRELATION_ID: i32 = i32::MAX;
 /// The most SASL messages that the client sends in one login. GSSAPI needs this many, and other mechanisms fewer.
-const MESSAGES_MAX: usize = 3;
+const LOGIN_MESSAGES_MAX: usize = 3;
 /// The share of a session's lifetime after which it is renewed.
 const RENEW_AFTER: f64 = 0.8;
 /// Brokers refuse to renew a session more often.
@@ -37,21 +37,22 @@ pub(crate) struct Session {
 pub(crate) struct PreparedLogin<'a> {
     credentials: &'a Credentials,
     host: &'a str,
-    /// The conversation and its first message. An error is reported only after the handshake has shown that the
-    /// listener offers the mechanism.
-    begun: Result<(Conversation<'a>, Vec<u8>), Error>,
+    /// The SASL exchange and the client's first message, or the error from preparing them. That error is held back
+    /// until the SASL handshake has shown that the listener offers the mechanism.
+    started_conversation: Result<(Conversation<'a>, Vec<u8>), Error>,
 }
 
 impl<'a> PreparedLogin<'a> {
     pub(crate) fn new(credentials: &'a Credentials, host: &'a str) -> PreparedLogin<'a> {
-        PreparedLogin { credentials, host, begun: Conversation::start(credentials, host) }
+        PreparedLogin { credentials, host, started_conversation: Conversation::start(credentials, host) }
     }
 }
 
 impl Stream {
     pub(crate) fn log_in(&mut self, login: PreparedLogin<'_>, client_id: &'static str) -> Result<(), Error> {
-        let PreparedLogin { credentials, host, begun } = login;
-        let (asked, name) = (Instant::now(), credentials.mechanism().name());
+        let PreparedLogin { credentials, host, started_conversation } = login;
+        let asked = Instant::now();
+        let name = credentials.mechanism().name();
         match self.handshake(name, client_id)? {
             Some(offered) if offered.iter().any(|it| it == name) => {}
             Some(offered) => {
@@ -64,8 +65,8 @@ impl Stream {
                 return Err(Error::Refused("the listener has no SASL: check the port and security.protocol".into()));
             }
         }
-        let (mut conversation, mut message) = begun?;
-        for _ in 0..MESSAGES_MAX {
+        let (mut conversation, mut message) = started_conversation?;
+        for _ in 0..LOGIN_MESSAGES_MAX {
             let response = self.ask(&requests::sasl_authenticate(message), client_id)?;
             if let Some(error) = ResponseError::try_from_code(response.error_code) {
                 let why = reason(error, response.error_message.as_deref());

@@ -192,11 +192,11 @@ impl<'a> Given<'a> {
                 user().map(|(user, password)| Credentials::Scram { hash, user, password, last: Default::default() })
             }
             Mechanism::OAuthBearer => self.token().map(Credentials::Bearer),
-            Mechanism::Gssapi => self.kerberos(&options).map(Credentials::Kerberos),
+            Mechanism::Gssapi => self.kerberos_initiator(&options).map(Credentials::Kerberos),
         }
     }
 
-    fn kerberos(&self, jaas: &BTreeMap<String, String>) -> Result<Initiator, String> {
+    fn kerberos_initiator(&self, jaas: &BTreeMap<String, String>) -> Result<Initiator, String> {
         let option = |name: &str| jaas.get(name).map(String::as_str);
         let uses_keytab = option("useKeyTab").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let keytab = option("keyTab").filter(|_| uses_keytab).or(self.text(&["sasl.kerberos.keytab"]));

@@ -183,18 +183,18 @@ pub fn secure(address: &str, limit: Duration, client_id: &'static str, settings:
     open(address, limit, TIMEOUT, client_id, settings)
 }
 
-/// Connects within `connect_limit`, then does the TLS handshake and logs in if `settings` ask for that. Each read and
-/// write on the connection may wait for `answer_limit`.
+/// Connects within `connect_timeout`, then does the TLS handshake and logs in if `settings` ask for that. Each read and
+/// write on the connection may wait for `io_timeout`.
 pub fn open(
     address: &str,
-    connect_limit: Duration,
-    answer_limit: Duration,
+    connect_timeout: Duration,
+    io_timeout: Duration,
     client_id: &'static str,
     settings: &Settings,
 ) -> Result<Stream> {
     let login = settings.credentials().map(|credentials| PreparedLogin::new(credentials, host_of(address)));
-    let socket = connect(address, connect_limit)?;
-    set_limits(&socket, answer_limit)?;
+    let socket = connect(address, connect_timeout)?;
+    set_limits(&socket, io_timeout)?;
     let mut stream = Stream::open(socket, address, settings)?;
     if let Some(login) = login {
         stream.log_in(login, client_id)?;

@@ -17,43 +17,44 @@ pub(super) const SECTION_BYTES_MAX: u64 = 8 << 20;
 /// How long a program that examines this machine may run. Without a limit, a failing disk could block the program for
 /// good.
 pub(super) const LOCAL_PROGRAM_TIME_MAX: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Creates a file that exists only in memory, because the disk may be full.
 pub(super) fn memory_file() -> io::Result<File> {
     Ok(memfd_create("bug-report", MemfdFlags::CLOEXEC)?.into())
 }
 
-/// Runs a program for at most `limit`, and returns its standard output and standard error as one text. The exit code
-/// that reports trouble counts as success, because the program's findings belong in the report.
-pub(super) fn program_output(command: &mut Command, limit: Duration) -> SectionText {
-    run(command, limit).map_err(|error| format!("cannot run {}: {error}", command.get_program().display()))?
+/// Runs a program for at most `time_limit`, and returns its standard output and standard error as one text. The exit
+/// code [`TROUBLE_EXIT_CODE`] counts as success: it means that a check has run and found a problem, and that finding
+/// belongs in the report.
+pub(super) fn program_output(command: &mut Command, time_limit: Duration) -> SectionText {
+    run(command, time_limit).map_err(|error| format!("cannot run {}: {error}", command.get_program().display()))?
 }
 
-fn run(command: &mut Command, limit: Duration) -> io::Result<SectionText> {
+fn run(command: &mut Command, time_limit: Duration) -> io::Result<SectionText> {
     let output = memory_file()?;
     let mut child = command.stdout(output.try_clone()?).stderr(output.try_clone()?).spawn()?;
     let began = Instant::now();
-    while began.elapsed() < limit {
+    while began.elapsed() < time_limit {
         if let Some(status) = child.try_wait()? {
             let text = read_last_lines(output)?;
             let has_worked = status.success() || status.code() == Some(TROUBLE_EXIT_CODE.into());
             return Ok(if has_worked { Ok(text) } else { Err(format!("{} ({status})", text.trim())) });
         }
-        thread::sleep(POLL_INTERVAL);
+        thread::sleep(EXIT_POLL_INTERVAL);
     }
     // A process that is blocked on a disk outlives the kill, so this function does not wait for the process to end.
     child.kill()?;
-    Ok(Err(format!("it has not ended within {} s", limit.as_secs())))
+    Ok(Err(format!("it has not ended within {} s", time_limit.as_secs())))
 }
 
 /// Reads a small system file, such as one in `/proc`, and replaces its tabs with spaces.
-pub(super) fn kernel_file(path: &Path) -> SectionText {
+pub(super) fn read_system_file(path: &Path) -> SectionText {
     Ok(fs::read_to_string(path).map_err(at(path))?.replace('\t', " "))
 }
 
 /// Reads the end of the file to which a broker has written its log messages. Any other file is refused.
-pub(super) fn broker_log(path: &Path) -> SectionText {
+pub(super) fn read_broker_log(path: &Path) -> SectionText {
     if !fs::metadata(path).map_err(at(path))?.is_file() {
         return Err("it is not a file: save the log in one, and name that with --log".to_owned());
     }
@@ -76,8 +77,8 @@ fn read_last_lines(mut file: File) -> io::Result<String> {
     if skipped == 0 {
         return Ok(text.into());
     }
-    // The first line is dropped, because it may be cut: it could have a secret without the keyword by which redaction
-    // finds the secret.
+    // The first line is dropped, because its beginning may be cut off. Redaction finds a secret by the keyword before
+    // it, so it would miss a secret whose keyword was cut off.
     let whole_lines = text.split_once('\n').map_or("", |(_, rest)| rest);
     Ok(format!("(the first {} are left out)\n{whole_lines}", units::size(skipped)))
 }
@@ -91,7 +92,7 @@ mod tests {
     #[test]
     fn a_program_that_hangs_is_given_up() {
         assert!(
-            program_output(Command::new("sleep").arg("600"), POLL_INTERVAL)
+            program_output(Command::new("sleep").arg("600"), EXIT_POLL_INTERVAL)
                 .is_err_and(|why| why.contains("has not ended"))
         );
     }

@@ -11,7 +11,7 @@ use operator::Common;
 
 use super::{Section, SectionText, capture};
 
-const COMMANDS: [&str; 11] = [
+const REPORTED_SUBCOMMANDS: [&str; 11] = [
     "health --json",
     "top --json",
     "broker list",
@@ -26,7 +26,7 @@ const COMMANDS: [&str; 11] = [
 ];
 /// A subcommand may run for this many times `--timeout`, because it makes several requests and each may use up the
 /// timeout.
-const TIMEOUTS_PER_COMMAND: u32 = 4;
+const SUBCOMMAND_TIMEOUT_FACTOR: u32 = 4;
 
 pub(super) fn sections(common: &Common) -> Vec<Section> {
     let cluster = match common.cluster() {
@@ -34,7 +34,7 @@ pub(super) fn sections(common: &Common) -> Vec<Section> {
         Err(failure) => return vec![Section::new("the cluster's health and state", Err(failure.to_string()))],
     };
     let settings = cluster.broker_ids().into_iter().map(|id| format!("config list --broker {id}"));
-    let lines = COMMANDS.map(str::to_owned).into_iter().chain(settings);
+    let lines = REPORTED_SUBCOMMANDS.map(str::to_owned).into_iter().chain(settings);
     thread::scope(|scope| {
         let start =
             |line: String| scope.spawn(move || Section::new(format!("chronik {line}"), run_subcommand(&line, common)));
@@ -46,7 +46,10 @@ pub(super) fn sections(common: &Common) -> Vec<Section> {
 fn run_subcommand(line: &str, common: &Common) -> SectionText {
     let mut command = subcommand_with_login(line, common).map_err(|error| error.to_string())?;
     command.arg(format!("--timeout={}", common.timeout.as_secs()));
-    capture::program_output(&mut command, capture::LOCAL_PROGRAM_TIME_MAX.max(common.timeout * TIMEOUTS_PER_COMMAND))
+    capture::program_output(
+        &mut command,
+        capture::LOCAL_PROGRAM_TIME_MAX.max(common.timeout * SUBCOMMAND_TIMEOUT_FACTOR),
+    )
 }
 
 /// Prepares the subcommand `line` as a child process. The child reads the credentials from its standard input, so that

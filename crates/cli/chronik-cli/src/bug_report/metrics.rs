@@ -25,7 +25,7 @@ pub(super) fn fetch(printed_config: &str, common: &Common) -> SectionText {
     let mut outcome = get_metrics(address, "", &Settings::default());
     if outcome.as_ref().is_err_and(|why| why.to_string().contains("https://")) {
         // The listener needs TLS. Its certificate is for one of the host names that clients use, so each is tried.
-        let advertised = setting(printed_config, "advertised-addr").map(|host| format!("{host}:0"));
+        let advertised = setting_value(printed_config, "advertised-addr").map(|host| format!("{host}:0"));
         for name in advertised.into_iter().chain(common.addresses()).chain(["localhost:0".to_owned()]) {
             outcome = get_metrics(address, &name, &common.settings());
             if !outcome.as_ref().is_err_and(|why| why.is::<kafka_client::Error>()) {
@@ -36,25 +36,27 @@ pub(super) fn fetch(printed_config: &str, common: &Common) -> SectionText {
     outcome.map_err(|why| format!("{address}: {why}"))
 }
 
-/// The address that the admin listener binds. It may be `0.0.0.0`, because Linux connects that address to loopback.
+/// Returns the address that the broker's admin listener is bound to. A result of `0.0.0.0` is usable as it is, because
+/// on Linux a connection to that address goes to loopback.
 fn admin_address(printed_config: &str) -> Option<SocketAddr> {
-    let host: IpAddr = setting(printed_config, "admin-bind-addr")?.parse().ok()?;
-    let port = setting(printed_config, "admin-port")?.parse().ok().filter(|port| *port != 0)?;
+    let host: IpAddr = setting_value(printed_config, "admin-bind-addr")?.parse().ok()?;
+    let port = setting_value(printed_config, "admin-port")?.parse().ok().filter(|port| *port != 0)?;
     Some(SocketAddr::new(host, port))
 }
 
-/// Returns a setting's value from the output of `--print-config`, in which a default value is commented out.
-fn setting<'a>(printed_config: &'a str, name: &str) -> Option<&'a str> {
+/// Returns a setting's value from the output of `--print-config`. That output comments out the settings that have their
+/// default value, so commented lines are read too.
+fn setting_value<'a>(printed_config: &'a str, name: &str) -> Option<&'a str> {
     let rest = printed_config
         .lines()
         .find_map(|line| line.trim_start_matches("# ").strip_prefix(name)?.strip_prefix(" = "))?;
     Some(rest.split(' ').next()?.trim_matches('"'))
 }
 
-fn get_metrics(address: SocketAddr, certified_address: &str, settings: &Settings) -> Result<String, Box<dyn Error>> {
+fn get_metrics(address: SocketAddr, tls_server_address: &str, settings: &Settings) -> Result<String, Box<dyn Error>> {
     let socket = TcpStream::connect_timeout(&address, SOCKET_TIMEOUT)?;
     kafka_client::wire::set_limits(&socket, SOCKET_TIMEOUT)?;
-    let mut stream = Stream::open(socket, certified_address, settings)?;
+    let mut stream = Stream::open(socket, tls_server_address, settings)?;
     let login = match settings.credentials().filter(|_| stream.is_encrypted()) {
         Some(Credentials::Plain { user, password } | Credentials::Scram { user, password, .. }) => {
             format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(format!("{user}:{}", password.expose())))

@@ -9,15 +9,15 @@ const REMOVED_LINE_NOTICE: &str = "(a line is left out, because it may hold a se
 /// Words that mark a line as secret, in addition to the patterns that [`has_secret`] finds.
 const SECRET_KEYWORDS: [&str; 3] = ["access_key", "authorization: ", "x-amz-signature"];
 /// Every line of a PEM key but the last has at least this many consecutive characters of base64.
-const KEY_LINE_CHARS_MIN: usize = 60;
+const PEM_LINE_CHARS_MIN: usize = 60;
 
 pub(super) fn without_secrets(text: &str) -> String {
     let mut is_in_key = false;
     let following = text.lines().skip(1).chain([""]);
     let shown = text.lines().zip(following).map(|(line, next)| {
         let lower = line.to_ascii_lowercase();
-        // A logged client id or setting may look like the header of a PEM key. So that it does not hide the rest of the
-        // log, a line after a header counts as key data only if it has long base64 or precedes an END line.
+        // A line after the header of a PEM key counts as key data only if it has long base64 or precedes an END line.
+        // Otherwise a logged client id that merely looks like such a header would hide the whole rest of the log.
         let is_of_key = is_in_key && has_long_base64(line) || next.contains("-----END");
         let is_secret = is_of_key || has_secret(line) || SECRET_KEYWORDS.iter().any(|keyword| lower.contains(keyword));
         is_in_key = (is_in_key || line.contains("PRIVATE KEY-----")) && !line.contains("-----END");
@@ -28,5 +28,5 @@ pub(super) fn without_secrets(text: &str) -> String {
 
 fn has_long_base64(line: &str) -> bool {
     let mut runs = line.split(|it: char| !it.is_ascii_alphanumeric() && !"+/".contains(it));
-    runs.any(|run| run.len() >= KEY_LINE_CHARS_MIN)
+    runs.any(|run| run.len() >= PEM_LINE_CHARS_MIN)
 }

@@ -61,12 +61,13 @@ struct Backlog {
 pub(super) fn run(args: &Args, group: &str) -> Outcome {
     let mut cluster = args.common.cluster()?;
     let partitions = cluster.partitions(&args.topics, &[])?;
-    let (stop, mut progress) = (Stop::on_signals(), Progress::beside(&io::stdout()));
+    let stop = Stop::on_signals();
+    let mut progress = Progress::beside(&io::stdout());
     // The start offsets are read before joining, because joining gives the group a start offset in topics that are new
     // to it.
     let starts = stop.at_once_during(|| share::read(&mut cluster, group))?;
     let member = stop.at_once_during(|| Member::join(&cluster, group, &args.topics))?;
-    let backlog = Backlog::of(&mut cluster, group, &partitions, &starts)?;
+    let backlog = Backlog::at_start(&mut cluster, group, &partitions, &starts)?;
     let printer = Printer { args, printed: 0, records_max: 1, is_closed: false };
     let mut consumer =
         Consumer { cluster, sessions: BTreeMap::new(), member, printer, is_idle: false, has_fetched: false };
@@ -200,11 +201,11 @@ impl Printer<'_> {
 }
 
 impl Backlog {
-    fn of(
+    fn at_start(
         cluster: &mut Cluster,
         group: &str,
         partitions: &[Partition],
-        starts: &Each<share::Start>,
+        start_offsets: &Each<share::Start>,
     ) -> Result<Backlog> {
         // A member needs no right to the group's configs.
         let configs = Resource::Group(group).describe(cluster).unwrap_or_default();
@@ -214,7 +215,7 @@ impl Backlog {
         let ranges = position::ranges(cluster, partitions, isolation)?;
         let begins_at_end = has("share.auto.offset.reset", "latest");
         let skipped =
-            ranges.iter().find(|(it, range)| !range.is_empty() && starts.get(it).is_none_or(|it| it.offset < 0));
+            ranges.iter().find(|(it, range)| !range.is_empty() && start_offsets.get(it).is_none_or(|it| it.offset < 0));
         if let Some((Partition { topic, .. }, _)) = skipped.filter(|_| begins_at_end) {
             note(format_args!(
                 "group {group} begins at the end of {topic}; `chronik group seek` gives it earlier records"
@@ -223,15 +224,17 @@ impl Backlog {
         Ok(Backlog { ranges, begins_at_end })
     }
 
-    /// An empty fetch does not prove that: another member may yet release its records.
+    /// Whether the group has finished all records of the backlog. An empty fetch does not prove that, because another
+    /// member may yet release the records that it has acquired.
     fn is_finished(&self, cluster: &mut Cluster, group: &str, has_fetched: bool) -> Result<bool> {
         let starts = share::read(cluster, group)?;
         Ok(self.ranges.iter().all(|(partition, range)| match starts.get(partition) {
             Some(start) if start.offset >= 0 => {
                 range.is_empty() || start.offset >= range.end || start.unfinished == Some(0)
             }
-            // The group has no start offset here yet, and a fetch may set it. If the command ended without a fetch, its
-            // next run would skip the records that arrive in between.
+            // The group has no start offset in this partition yet, and its first fetch may set one. So the partition
+            // counts as finished only after a fetch. If the command ended without one, its next run would start at the
+            // partition's new end, and skip the records that arrived in between.
             undecided => has_fetched && (range.is_empty() || undecided.is_some() && self.begins_at_end),
         }))
     }

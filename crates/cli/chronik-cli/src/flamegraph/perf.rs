@@ -20,23 +20,23 @@ use crate::process::BrokerProcess;
 use crate::profile::at;
 use crate::stop::Stop;
 
-/// How often perf is started before the command gives up. perf fails if a thread ends while perf attaches, and the
-/// kernel's io_uring workers often end.
+/// The most attempts to start `perf record`. An attempt fails if one of the broker's threads ends while perf attaches
+/// to it, and the kernel's io_uring worker threads often end.
 const ATTACH_ATTEMPTS: usize = 20;
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const PERF_NOT_INSTALLED: &str = "perf is not installed: install the package linux-perf (Debian), \
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const PERF_MISSING_ADVICE: &str = "perf is not installed: install the package linux-perf (Debian), \
     linux-tools-$(uname -r) (Ubuntu) or perf (others). For a broker in a container, run this command on the host";
 
 #[derive(Clone, Copy, clap::ValueEnum)]
-pub(super) enum Unwinding {
+pub(super) enum StackUnwinding {
     /// Follows frame pointers
     Fp,
     /// Copies 64 KiB of stack with each sample, for a build without frame pointers
     Dwarf,
 }
 
-impl Unwinding {
-    fn flag(self) -> &'static str {
+impl StackUnwinding {
+    fn perf_flag(self) -> &'static str {
         match self {
             Self::Fp => "--call-graph=fp",
             // 65528 is the most bytes of stack that the kernel copies. The broker's frames are large, because they hold
@@ -45,8 +45,9 @@ impl Unwinding {
         }
     }
 
-    /// Chooses a sampling frequency that keeps the samples of busy shards within a few hundred megabytes. The frequency
-    /// is odd, so that the samples do not keep step with the broker's timers.
+    /// Chooses a sampling frequency at which the recording stays within a few hundred megabytes, even if all `shards`
+    /// are busy for the whole `duration`. The frequency is odd, so that the samples do not keep step with the broker's
+    /// timers.
     fn frequency_hz(self, shards: u32, duration: Duration) -> u32 {
         let shard_seconds = f64::from(shards) * duration.as_secs_f64();
         let within = |samples_max: f64| (samples_max / shard_seconds) as u32 | 1;
@@ -57,7 +58,7 @@ impl Unwinding {
     }
 
     /// The advice to the user when this method has found many incomplete stacks.
-    pub(super) fn remedy(self) -> &'static str {
+    pub(super) fn incomplete_stacks_advice(self) -> &'static str {
         match self {
             Self::Fp => "this build lacks frame pointers or symbols. Try --call-graph dwarf, or upgrade the broker",
             Self::Dwarf => "use a build with frame pointers and symbols, as in the packages, and --call-graph fp",
@@ -69,85 +70,86 @@ impl Unwinding {
 pub(super) struct Sampler {
     brokers: Vec<BrokerProcess>,
     shard: Option<u32>,
-    unwinding: Unwinding,
+    unwinding: StackUnwinding,
     duration: Duration,
     pub(super) frequency_hz: u32,
 }
 
 /// The samples that `perf record` has written, and for how long it has recorded.
 pub(super) struct Recording {
-    pub(super) data: File,
-    pub(super) length: Duration,
+    pub(super) perf_data: File,
+    pub(super) duration: Duration,
 }
 
 impl Sampler {
     pub(super) fn new(
         brokers: Vec<BrokerProcess>,
         shard: Option<u32>,
-        unwinding: Unwinding,
+        unwinding: StackUnwinding,
         duration: Duration,
     ) -> Result<Sampler, String> {
-        if let Some(broker) = brokers.iter().find(|broker| shard >= Some(broker.shards())) {
-            let shards = units::count(broker.shards(), "shard");
+        if let Some(broker) = brokers.iter().find(|broker| shard >= Some(broker.shard_count())) {
+            let shards = units::count(broker.shard_count(), "shard");
             return Err(format!("there is no such shard: process {} has {shards}, counted from 0", broker.pid));
         }
-        let shards = brokers.iter().map(|broker| if shard.is_some() { 1 } else { broker.shards() }).sum();
+        let shards = brokers.iter().map(|broker| if shard.is_some() { 1 } else { broker.shard_count() }).sum();
         Ok(Sampler { brokers, shard, unwinding, duration, frequency_hz: unwinding.frequency_hz(shards, duration) })
     }
 
     /// Records samples for the chosen duration. The recording ends early on a signal, or when a broker ends.
     pub(super) fn record(&self, stop: &Stop) -> Result<Recording, String> {
-        let data = tempfile::tempfile().map_err(at(&std::env::temp_dir()))?;
-        let mut perf = self.attach(&data)?;
+        let perf_data = tempfile::tempfile().map_err(at(&std::env::temp_dir()))?;
+        let mut perf = self.start_perf_record(&perf_data)?;
         note(format_args!("recording {self} for {}", units::time(self.duration.as_millis() as u64)));
         let began = Instant::now();
         while began.elapsed() < self.duration && !stop.is_asked() && matches!(perf.try_wait(), Ok(None)) {
-            thread::sleep(POLL_INTERVAL);
+            thread::sleep(STOP_POLL_INTERVAL);
             if let Some(ended) = self.brokers.iter().find(|broker| !broker.is_running()) {
                 note(format_args!("process {} has ended", ended.pid));
                 break;
             }
         }
-        let length = began.elapsed();
-        let ended = perf.wait_with_output().map_err(cannot_run)?;
+        let duration = began.elapsed();
+        let ended = perf.wait_with_output().map_err(explain_run_error)?;
         let stderr = String::from_utf8_lossy(&ended.stderr);
-        // perf ends itself with a signal when the last sampled thread has ended.
+        // Only a non-zero exit code is a failure. An end by a signal is normal: perf sends one to itself when the last
+        // sampled thread has ended.
         if ended.status.code().is_some_and(|code| code != 0) {
             return Err(explain_failure(&stderr));
         }
         // On a busy machine perf may drop samples.
         stderr.lines().filter(|line| line.contains("lost")).for_each(|line| note(format_args!("perf: {line}")));
-        Ok(Recording { data, length })
+        Ok(Recording { perf_data, duration })
     }
 
     /// Starts `perf record`, and returns once it is recording. perf records until its standard input is closed.
-    fn attach(&self, data: &File) -> Result<Child, String> {
+    fn start_perf_record(&self, perf_data: &File) -> Result<Child, String> {
         let mut stderr = String::new();
         for _ in 0..ATTACH_ATTEMPTS {
             // The file is emptied after a failed attempt, because perf tries to rename an output file that has content.
-            data.set_len(0).map_err(cannot_run)?;
-            let mut perf = self.record_command(data).spawn().map_err(cannot_run)?;
+            perf_data.set_len(0).map_err(explain_run_error)?;
+            let mut perf = self.record_command(perf_data).spawn().map_err(explain_run_error)?;
             if perf.stdout.as_mut().expect("it is piped").read_exact(&mut [0]).is_ok() {
                 return Ok(perf);
             }
-            stderr = String::from_utf8_lossy(&perf.wait_with_output().map_err(cannot_run)?.stderr).into();
-            if remedy(&stderr).is_some() {
+            stderr = String::from_utf8_lossy(&perf.wait_with_output().map_err(explain_run_error)?.stderr).into();
+            if advice_for_failure(&stderr).is_some() {
                 break;
             }
         }
         Err(explain_failure(&stderr))
     }
 
-    fn record_command(&self, data: &File) -> Command {
-        let mut perf = perf("record");
-        // Without build ids, perf leaves no copy of each profiled program in the home directory.
-        perf.args(["--event=cpu-clock", "--no-buildid", "--no-buildid-cache", "--inherit", self.unwinding.flag()]);
-        perf.args(["--freq", &self.frequency_hz.to_string(), "--output", &path_of(data)]);
+    fn record_command(&self, perf_data: &File) -> Command {
+        let mut perf = perf_command("record");
+        // The `--no-buildid` flags keep perf from copying each profiled program into its cache in the home directory.
+        perf.args(["--event=cpu-clock", "--no-buildid", "--no-buildid-cache", "--inherit", self.unwinding.perf_flag()]);
+        perf.args(["--freq", &self.frequency_hz.to_string(), "--output", &proc_fd_path(perf_data)]);
         match self.shard {
             Some(shard) => {
-                perf.arg("--tid").arg(comma_separated(self.brokers.iter().flat_map(|it| it.threads_of(shard))))
+                perf.arg("--tid").arg(comma_separated(self.brokers.iter().flat_map(|it| it.thread_ids_of_shard(shard))))
             }
-            None => perf.arg("--pid").arg(self.pids()),
+            None => perf.arg("--pid").arg(self.comma_separated_pids()),
         };
         perf.args(["--", "/bin/sh", "-c", "echo; read line; true"]);
         // In a process group of its own, perf does not get the terminal's Ctrl-C.
@@ -156,21 +158,27 @@ impl Sampler {
     }
 
     pub(super) fn stacks_of(&self, recording: &Recording) -> Result<Stacks, String> {
-        let mut script = perf("script");
-        // Without the field `period`, each sample counts as one. Inlined functions are left out: perf 6.1 misses them
-        // with frame pointers, and otherwise puts their caller on top of them.
-        script.args(["--fields=comm,tid,time,event,ip,sym,dso", "--no-inline", "--input", &path_of(&recording.data)]);
-        let _links = symbols::redirect_if_replaced(&self.brokers, &mut script)
+        let mut script = perf_command("script");
+        // `--fields` omits `period`, so that each sample counts as one and is not weighted. `--no-inline` leaves out
+        // inlined functions, because perf 6.1 gets them wrong: with frame pointers it misses them, and with DWARF it
+        // lists them in the wrong order with their caller.
+        script.args([
+            "--fields=comm,tid,time,event,ip,sym,dso",
+            "--no-inline",
+            "--input",
+            &proc_fd_path(&recording.perf_data),
+        ]);
+        let _links = symbols::redirect_to_running_binary(&self.brokers, &mut script)
             .map_err(|error| format!("cannot read the symbols of the replaced program: {error}"))?;
-        let mut perf = script.spawn().map_err(cannot_run)?;
+        let mut perf = script.spawn().map_err(explain_run_error)?;
         let stacks = Stacks::fold(BufReader::new(perf.stdout.take().expect("it is piped")));
-        match perf.wait().map_err(cannot_run)? {
+        match perf.wait().map_err(explain_run_error)? {
             status if status.success() => stacks.map_err(|error| format!("cannot read perf's samples: {error}")),
             status => Err(format!("perf script has failed ({status})")),
         }
     }
 
-    fn pids(&self) -> String {
+    fn comma_separated_pids(&self) -> String {
         comma_separated(self.brokers.iter().map(|broker| broker.pid))
     }
 }
@@ -180,11 +188,11 @@ impl fmt::Display for Sampler {
         if let Some(shard) = self.shard {
             write!(f, "shard {shard} of ")?;
         }
-        write!(f, "process {}", self.pids())
+        write!(f, "process {}", self.comma_separated_pids())
     }
 }
 
-fn perf(subcommand: &str) -> Command {
+fn perf_command(subcommand: &str) -> Command {
     let mut perf = Command::new("perf");
     // With `DEBUGINFOD_URLS`, which some distributions set, perf downloads symbols, and that hangs behind a firewall.
     perf.arg(subcommand).env_remove("DEBUGINFOD_URLS").env("LC_ALL", "C").stdout(Stdio::piped());
@@ -192,28 +200,29 @@ fn perf(subcommand: &str) -> Command {
 }
 
 /// The path in `/proc` by which another process can open an unlinked file of this process.
-fn path_of(file: &File) -> String {
+fn proc_fd_path(file: &File) -> String {
     format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
 }
 
-fn cannot_run(error: io::Error) -> String {
+fn explain_run_error(error: io::Error) -> String {
     if error.kind() == ErrorKind::NotFound {
-        PERF_NOT_INSTALLED.to_owned()
+        PERF_MISSING_ADVICE.to_owned()
     } else {
         format!("cannot run perf: {error}")
     }
 }
 
 fn explain_failure(stderr: &str) -> String {
-    remedy(stderr).unwrap_or_else(|| format!("perf record has failed: {}", stderr.trim()))
+    advice_for_failure(stderr).unwrap_or_else(|| format!("perf record has failed: {}", stderr.trim()))
 }
 
 /// Returns advice for the user if perf's standard error shows a known cause of failure.
-fn remedy(stderr: &str) -> Option<String> {
+fn advice_for_failure(stderr: &str) -> Option<String> {
     let says = |sign| stderr.to_lowercase().contains(sign);
-    // Ubuntu's `perf` is a script that looks for the build of the running kernel.
+    // On Ubuntu, `perf` is a wrapper script, which prints this message if the real perf for the running kernel is not
+    // installed.
     if says("perf not found") {
-        Some(PERF_NOT_INSTALLED.to_owned())
+        Some(PERF_MISSING_ADVICE.to_owned())
     } else if says("no space left") {
         Some(format!("{} has no space for the samples: name another folder in TMPDIR", std::env::temp_dir().display()))
     } else if ["perf_event_paranoid setting", "permission", "not permitted", "not implemented"].into_iter().any(says) {
@@ -235,7 +244,7 @@ mod tests {
 
     #[test]
     fn many_shards_are_sampled_less_often() {
-        let frequency = |shards| Unwinding::Fp.frequency_hz(shards, Duration::from_secs(10));
+        let frequency = |shards| StackUnwinding::Fp.frequency_hz(shards, Duration::from_secs(10));
         assert_eq!([1, 16, 128, 100_000].map(frequency), [997, 997, 157, 1]);
     }
 }

@@ -105,7 +105,7 @@ struct Progress {
     #[serde(serialize_with = "exact")]
     lag_seconds: Amount,
     #[serde(skip)]
-    is_by_timestamp: bool,
+    is_lag_from_timestamps: bool,
     commit_age_seconds: Option<u64>,
     note: Option<Note>,
     /// In a share group, the first of several.
@@ -126,8 +126,9 @@ impl Member {
 
 impl Description {
     pub(super) fn of(cluster: &mut Cluster, name: &str) -> Result<Description> {
-        let watched = cluster.ask_coordinator(Of::Group, name, |it| Ok(lag::watched(it, Some(name))))?.remove(name);
-        Description::with(cluster, name, watched.as_ref(), &mut { lag::SEARCHES_MAX })
+        let watched =
+            cluster.ask_coordinator(Of::Group, name, |it| Ok(lag::ask_observed_lag(it, Some(name))))?.remove(name);
+        Description::with(cluster, name, watched.as_ref(), &mut { lag::AGE_FETCHES_MAX })
     }
 
     pub(super) fn with(
@@ -158,7 +159,7 @@ impl Description {
                     end_offset: facts.ends.map(|it| it.end),
                     lag: lag.records,
                     lag_seconds: lag.seconds.unwrap_or_default(),
-                    is_by_timestamp: lag.is_by_timestamp,
+                    is_lag_from_timestamps: lag.is_by_timestamp,
                     commit_age_seconds,
                     note: lag.note,
                     member: readers.get(&partition).map(|ids| ids[0].clone()),
@@ -173,10 +174,11 @@ impl Description {
     fn findings(&self) -> impl Iterator<Item = String> {
         let (summary, lags) = (&self.summary, self.summary.lag.value > 0);
         let oldest = self.partitions.iter().max_by_key(|it| it.lag_seconds.value);
-        let behind = summary.behind().filter(|_| lags).map(|time| match oldest.is_some_and(|it| it.is_by_timestamp) {
-            true => format!("The oldest unread record has a timestamp of {time} ago."),
-            false => format!("The oldest record has waited for {time}."),
-        });
+        let behind =
+            summary.behind().filter(|_| lags).map(|time| match oldest.is_some_and(|it| it.is_lag_from_timestamps) {
+                true => format!("The oldest unread record has a timestamp of {time} ago."),
+                false => format!("The oldest record has waited for {time}."),
+            });
         let trend = summary.lag_growth_per_minute.filter(|_| lags).map(|growth| match growth {
             0 => "The lag is steady.".to_owned(),
             1.. => format!("The lag grows by {growth} a minute."),

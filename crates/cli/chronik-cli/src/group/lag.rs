@@ -13,7 +13,7 @@ use crate::position::{Isolation, both_ends, known_ranges, local_starts, now_ms};
 
 /// The most fetches that one command makes to find the ages of unread records. Within a group, the partitions with the
 /// largest lags are fetched first.
-pub(super) const SEARCHES_MAX: usize = 500;
+pub(super) const AGE_FETCHES_MAX: usize = 500;
 
 pub(super) struct Measured {
     pub facts: Facts,
@@ -21,9 +21,9 @@ pub(super) struct Measured {
     pub commit_age_seconds: Option<u64>,
 }
 
-/// Asks the coordinator what it has observed of the lag of `group`, or of all its groups. The answer is empty on Kafka,
-/// on an earlier build, and for a user who may not describe the cluster.
-pub(super) fn watched(coordinator: &mut Client, group: Option<&str>) -> Answer {
+/// Asks a group coordinator for the lag that it has been tracking, of `group` or else of all its groups. The answer is
+/// empty if the broker is Apache Kafka or an earlier build of Chronik, or if the user may not describe the cluster.
+pub(super) fn ask_observed_lag(coordinator: &mut Client, group: Option<&str>) -> Answer {
     let question = serde_json::to_vec(&Question { group: group.map(str::to_owned) }).expect("it is plain data");
     let request = requests::describe_cluster_extension(LAG_TAG, question);
     let json = coordinator.call(&request).ok().and_then(|mut it| it.unknown_tagged_fields.remove(&LAG_TAG));

@@ -24,7 +24,8 @@ struct Listed {
 pub(super) fn run(common: &Common) -> Outcome {
     let cluster = &mut common.cluster()?;
     let mut groups = cluster.ask_brokers(|coordinator, broker| {
-        let (groups, watched) = (listed(broker)?, lag::watched(broker, None));
+        let groups = listed(broker)?;
+        let watched = lag::ask_observed_lag(broker, None);
         let groups = groups.into_iter().map(|it| {
             let watched = watched.get(it.group_id.as_str());
             Listed {
@@ -60,7 +61,8 @@ pub(super) fn run(common: &Common) -> Outcome {
 
 /// A group that cannot be described is still listed.
 fn measure_unwatched(cluster: &mut Cluster, groups: &mut [Listed]) {
-    let (mut searches_left, mut failure) = (lag::SEARCHES_MAX, None);
+    let mut searches_left = lag::AGE_FETCHES_MAX;
+    let mut failure = None;
     for group in
         groups.iter_mut().filter(|it| it.members.is_none() && ["classic", "consumer", "share"].contains(&&*it.protocol))
     {

@@ -11,8 +11,8 @@ use kafka_client::encoding::decode;
 use crate::Result;
 
 const HEADER: [&str; 3] = ["topic", "partition", "offset"];
-/// The characters that may separate cells. None is allowed in a topic name. A row must use only one of them, because a
-/// comma may also be part of a number.
+/// The characters that may separate cells. None is allowed in a topic name. All cells of a row must be separated by the
+/// same character, so that the comma in `t;1,200` is not taken for a separator.
 const SEPARATORS: [char; 4] = [';', '|', '\t', ','];
 
 pub(super) fn read(path: &Path) -> Result<Each<i64>> {
@@ -24,10 +24,10 @@ pub(super) fn read(path: &Path) -> Result<Each<i64>> {
 fn parse(text: &str) -> Result<Each<i64>, String> {
     let mut offsets = Each::new();
     for (line, number) in text.replace("\r\n", "\n").split(['\r', '\n']).zip(1..) {
-        if is_without_offset(line) {
+        if is_skipped_line(line) {
             continue;
         }
-        let row = SEPARATORS.iter().find_map(|separator| parse_row(&cells(line, &[*separator])));
+        let row = SEPARATORS.iter().find_map(|separator| parse_row(&split_cells(line, &[*separator])));
         let (partition, offset) =
             row.ok_or_else(|| format!("line {number} is not TOPIC,PARTITION,OFFSET with plain whole numbers"))?;
         if offsets.insert(partition, offset).is_some() {
@@ -37,15 +37,15 @@ fn parse(text: &str) -> Result<Each<i64>, String> {
     Ok(offsets)
 }
 
-fn is_without_offset(line: &str) -> bool {
+fn is_skipped_line(line: &str) -> bool {
     let line = line.to_ascii_lowercase();
-    let cells = cells(&line, &SEPARATORS);
+    let cells = split_cells(&line, &SEPARATORS);
     cells.first().is_none_or(|first| first.starts_with('#')) || cells == HEADER || cells == ["sep="]
 }
 
 /// Splits a line into cells, without the empty cells at both ends. Quotes are removed, because Kafka's `--export` puts
 /// long names in quotes.
-fn cells<'a>(line: &'a str, separators: &[char]) -> Vec<&'a str> {
+fn split_cells<'a>(line: &'a str, separators: &[char]) -> Vec<&'a str> {
     let is_padding = |it: char| it.is_whitespace() || it == '"';
     let filled = line.trim_matches(|it| is_padding(it) || separators.contains(&it));
     filled.split_terminator(separators).map(|cell| cell.trim_matches(is_padding)).collect()

@@ -35,61 +35,62 @@ pub(super) struct MissingBroker {
 }
 
 impl MissingBroker {
-    pub(super) fn line(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         format!("no figures of broker {}: {}", self.broker, self.reason)
     }
 }
 
 pub(super) struct BrokerConnections {
     /// A connection to any broker, over which the list of brokers is refreshed.
-    any: Client,
+    any_broker: Client,
     /// The broker that `--broker` selects. `None` selects all brokers.
-    only: Option<i32>,
+    selected_broker: Option<i32>,
     /// A client for each selected broker. It is `None` for a broker that lacks the listener which this command uses.
-    by_id: BTreeMap<i32, Option<Client>>,
+    clients_by_broker: BTreeMap<i32, Option<Client>>,
 }
 
-type Addresses = BTreeMap<i32, Option<String>>;
+type AddressByBroker = BTreeMap<i32, Option<String>>;
 
 impl BrokerConnections {
-    pub(super) fn find(common: &Common, only: Option<i32>) -> Result<BrokerConnections> {
+    pub(super) fn discover(common: &Common, selected_broker: Option<i32>) -> Result<BrokerConnections> {
         let mut first = common.client();
-        let addresses = addresses(&mut first)?;
-        if let Some(id) = only.filter(|id| !addresses.contains_key(id)) {
+        let addresses = list_broker_addresses(&mut first)?;
+        if let Some(id) = selected_broker.filter(|id| !addresses.contains_key(id)) {
             return Err(format!("there is no broker {id}; see `chronik broker list`").into());
         }
-        let any = Client::new(common.addresses(), first.timeout().min(RESPONSE_TIMEOUT), common.settings());
-        let mut brokers = BrokerConnections { any, only, by_id: BTreeMap::new() };
-        brokers.update_clients(addresses);
+        let any_broker = Client::new(common.addresses(), first.timeout().min(RESPONSE_TIMEOUT), common.settings());
+        let mut brokers = BrokerConnections { any_broker, selected_broker, clients_by_broker: BTreeMap::new() };
+        brokers.set_broker_addresses(addresses);
         Ok(brokers)
     }
 
     /// Updates the list of brokers. If that fails, the old list stays, and the next `read_load` reports an error for
     /// each broker that does not answer.
-    pub(super) fn refresh(&mut self) {
-        match addresses(&mut self.any) {
-            Ok(addresses) => self.update_clients(addresses),
-            Err(_) => self.any.move_on(),
+    pub(super) fn refresh_broker_list(&mut self) {
+        match list_broker_addresses(&mut self.any_broker) {
+            Ok(addresses) => self.set_broker_addresses(addresses),
+            Err(_) => self.any_broker.move_on(),
         }
     }
 
-    fn update_clients(&mut self, addresses: Addresses) {
-        self.any.also(addresses.values().flatten().cloned());
-        let mut known = std::mem::take(&mut self.by_id);
-        for (id, address) in addresses.into_iter().filter(|(id, _)| self.only.is_none_or(|only| only == *id)) {
+    fn set_broker_addresses(&mut self, addresses: AddressByBroker) {
+        self.any_broker.also(addresses.values().flatten().cloned());
+        let mut known = std::mem::take(&mut self.clients_by_broker);
+        for (id, address) in addresses.into_iter().filter(|(id, _)| self.selected_broker.is_none_or(|only| only == *id))
+        {
             let open = known.remove(&id).flatten().filter(|client| Some(client.address()) == address.as_deref());
-            self.by_id.insert(id, open.or_else(|| Some(self.any.to(&address?))));
+            self.clients_by_broker.insert(id, open.or_else(|| Some(self.any_broker.to(&address?))));
         }
     }
 
     /// Asks all selected brokers in parallel, and sums up their load. Fails only if no broker reports its load.
     pub(super) fn read_load(&mut self, selection: Selection) -> Result<ClusterLoad> {
-        // Each broker is asked for the most rows, because a client may be among the busiest of the cluster without
-        // being among the busiest of each broker.
+        // Each broker is asked for as many rows as it can give, not just for as many as are shown. A client may rank
+        // low on each single broker, and still be among the busiest when the brokers' figures are summed.
         let asked = Selection { rows: ROWS_MAX, ..selection };
         let answers = std::thread::scope(|scope| {
             let each = self
-                .by_id
+                .clients_by_broker
                 .iter_mut()
                 .map(|(id, client)| scope.spawn(|| (*id, ask_for_busiest(*id, client.as_mut(), asked))));
             Vec::from_iter(Vec::from_iter(each).into_iter().map(|thread| thread.join().expect("it does not panic")))
@@ -103,7 +104,7 @@ impl BrokerConnections {
             }
         }
         if parts.is_empty() {
-            let lines = missing.iter().map(MissingBroker::line).reduce(|lines, line| lines + "\n" + &line);
+            let lines = missing.iter().map(MissingBroker::describe).reduce(|lines, line| lines + "\n" + &line);
             return Err(lines.unwrap_or_else(|| "there is no such broker now".to_owned()).into());
         }
         let brokers = parts.keys().copied().collect();
@@ -112,7 +113,7 @@ impl BrokerConnections {
 }
 
 /// Returns the address of each broker. Fenced brokers are included, so that a broker that is down is listed as missing.
-fn addresses(client: &mut Client) -> Result<Addresses> {
+fn list_broker_addresses(client: &mut Client) -> Result<AddressByBroker> {
     client.open()?;
     let lists_fenced = client.supports_version::<DescribeClusterRequest>(2);
     let cluster = client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(lists_fenced))?;

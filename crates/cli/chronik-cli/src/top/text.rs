@@ -8,23 +8,23 @@ use super::gather::ClusterLoad;
 use crate::terminal::table;
 
 /// The shortest length to which a name is abbreviated. A table that is still too wide loses its last columns.
-const NAME_CHARS_MIN: usize = 16;
-/// A screen shows one warning about the load for every this many lines of its height, so that the warnings leave room
-/// for the tables.
-const LINES_PER_TROUBLE: usize = 20;
+const SHORTENED_NAME_CHARS_MIN: usize = 16;
+/// The screen shows at most one warning about the brokers' load per this many lines of its height, so that the warnings
+/// leave room for the tables.
+const SCREEN_LINES_PER_WARNING: usize = 20;
 
-pub(super) fn unabridged(load: &ClusterLoad) -> String {
-    with_width(load, usize::MAX)
+pub(super) fn full_tables(load: &ClusterLoad) -> String {
+    format_tables(load, usize::MAX)
 }
 
 /// Formats the tables for a screen. The least busy rows are dropped until the text fits and leaves a line for the
 /// cursor.
 pub(super) fn fitted_to_screen(mut load: ClusterLoad, order: Order, width: usize, height: usize) -> String {
     let mut text = String::new();
-    load.busiest.troubles.truncate(height / LINES_PER_TROUBLE);
+    load.busiest.troubles.truncate(height / SCREEN_LINES_PER_WARNING);
     for rows in (1..=height).rev() {
         load.busiest = load.busiest.select(Selection { order, rows });
-        text = with_width(&load, width - 1);
+        text = format_tables(&load, width - 1);
         if text.lines().map(|line| line.chars().count() / width + 1).sum::<usize>() < height {
             break;
         }
@@ -32,14 +32,14 @@ pub(super) fn fitted_to_screen(mut load: ClusterLoad, order: Order, width: usize
     text
 }
 
-fn with_width(ClusterLoad { brokers, missing, busiest }: &ClusterLoad, width: usize) -> String {
+fn format_tables(ClusterLoad { brokers, missing, busiest }: &ClusterLoad, width: usize) -> String {
     let mut head =
         format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.seconds);
-    head.extend(missing.iter().map(|broker| printable(&broker.line()) + "\n"));
+    head.extend(missing.iter().map(|broker| printable(&broker.describe()) + "\n"));
     head.extend(busiest.troubles.iter().map(|it| wrapped("", &it.what, width) + &wrapped("  ", &it.remedy, width)));
-    let clients = table_within_width(width, |name_chars| clients(busiest, name_chars));
-    let topics = table_within_width(width, |name_chars| topics(&busiest.topics, name_chars));
-    [head, clients, topics, table_within_width(width, |_| shards(&busiest.shards))].join("\n")
+    let clients = table_within_width(width, |name_chars_max| clients_table(busiest, name_chars_max));
+    let topics = table_within_width(width, |name_chars_max| topics_table(&busiest.topics, name_chars_max));
+    [head, clients, topics, table_within_width(width, |_| shards_table(&busiest.shards))].join("\n")
 }
 
 /// Breaks a sentence into lines between its words.
@@ -54,12 +54,12 @@ fn wrapped(indent: &str, sentence: &str, width: usize) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Formats a table with ever shorter names until it fits into `width`. The argument of `table` is the most characters
+/// Formats a table with ever shorter names until it fits into `width`. The argument of `format_table` is the most characters
 /// that a name may have.
-fn table_within_width(width: usize, table: impl Fn(usize) -> String) -> String {
-    let mut attempts = (NAME_CHARS_MIN..=width).rev().step_by(4).map(&table);
+fn table_within_width(width: usize, format_table: impl Fn(usize) -> String) -> String {
+    let mut attempts = (SHORTENED_NAME_CHARS_MIN..=width).rev().step_by(4).map(&format_table);
     let fitting = attempts.find(|text| text.lines().all(|line| line.chars().count() <= width));
-    fitting.unwrap_or_else(|| without_last_columns(&table(NAME_CHARS_MIN), width))
+    fitting.unwrap_or_else(|| without_last_columns(&format_table(SHORTENED_NAME_CHARS_MIN), width))
 }
 
 /// Drops the columns that do not fit into `width`. No column is cut in the middle, because a part of a number would be
@@ -80,18 +80,18 @@ fn shortened(name: &str, chars_max: usize) -> String {
     String::from_iter(chars)
 }
 
-fn clients(busiest: &Busiest, name_chars: usize) -> String {
+fn clients_table(busiest: &Busiest, name_chars_max: usize) -> String {
     let row = |id: &str, user: Option<&str>, address, usage: &Usage| {
         [
-            shortened(if id.is_empty() { "(no id)" } else { id }, name_chars),
-            or_dash(user.map(|user| shortened(user, name_chars))),
+            shortened(if id.is_empty() { "(no id)" } else { id }, name_chars_max),
+            or_dash(user.map(|user| shortened(user, name_chars_max))),
             or_dash(address),
-            bytes(usage.produced_bytes),
-            bytes(usage.consumed_bytes),
-            or_dash((usage.throttled_seconds > 0.0).then(|| number(usage.throttled_seconds * 1e3) + " ms")),
-            or_dash(usage.batch_bytes().map(bytes)),
-            number(usage.produced_records + usage.consumed_records),
-            number(usage.requests),
+            format_bytes(usage.produced_bytes),
+            format_bytes(usage.consumed_bytes),
+            or_dash((usage.throttled_seconds > 0.0).then(|| format_number(usage.throttled_seconds * 1e3) + " ms")),
+            or_dash(usage.batch_bytes().map(format_bytes)),
+            format_number(usage.produced_records + usage.consumed_records),
+            format_number(usage.requests),
         ]
     };
     let rows = busiest.clients.iter().map(|ClientRates { client, usage }| {
@@ -103,19 +103,19 @@ fn clients(busiest: &Busiest, name_chars: usize) -> String {
     table(head, rows.chain(others))
 }
 
-fn topics(topics: &[TopicRates], name_chars: usize) -> String {
+fn topics_table(topics: &[TopicRates], name_chars_max: usize) -> String {
     let rows = topics.iter().map(|it| {
         [
-            shortened(&it.topic, name_chars),
-            bytes(it.produced_bytes),
-            bytes(it.consumed_bytes),
-            number(it.produced_records),
+            shortened(&it.topic, name_chars_max),
+            format_bytes(it.produced_bytes),
+            format_bytes(it.consumed_bytes),
+            format_number(it.produced_records),
         ]
     });
     table(["TOPIC", "PRODUCED", "CONSUMED", "NEW-RECORDS"], rows)
 }
 
-fn shards(shards: &[ShardRates]) -> String {
+fn shards_table(shards: &[ShardRates]) -> String {
     let percent = |share: f64| format!("{:.0} %", share * 100.0);
     let rows = shards.iter().map(|it| {
         [
@@ -124,19 +124,19 @@ fn shards(shards: &[ShardRates]) -> String {
             percent(it.working),
             or_dash(it.waiting.map(percent)),
             thousands(it.connections),
-            bytes(it.produced_bytes),
-            bytes(it.consumed_bytes),
-            or_dash(it.produce_p99_ms.map(|ms| format!("<= {} ms", number(ms.max(0.1))))),
+            format_bytes(it.produced_bytes),
+            format_bytes(it.consumed_bytes),
+            or_dash(it.produce_p99_ms.map(|ms| format!("<= {} ms", format_number(ms.max(0.1))))),
         ]
     });
     table(["BROKER", "SHARD", "LOAD", "CPU-WAIT", "CONNECTIONS", "PRODUCED", "CONSUMED", "P99"], rows)
 }
 
-fn bytes(amount: f64) -> String {
+fn format_bytes(amount: f64) -> String {
     size(amount.round() as u64)
 }
 
-fn number(amount: f64) -> String {
+fn format_number(amount: f64) -> String {
     if amount > 0.0 && amount < 10.0 { format!("{amount:.1}") } else { thousands(amount.round() as u64) }
 }
 

@@ -21,7 +21,8 @@ pub const UNCLEAN_ELECTION: i8 = 1;
 /// The topic name under which Kafka's protocol addresses the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Asks for one of Chronik's extensions of DescribeCluster: `tag` selects it, and `question` holds its arguments.
+/// A DescribeCluster request that carries a query which only Chronik understands, in a tagged field. `tag` is the
+/// field's number and selects the query, and `question` holds the query's arguments.
 pub fn describe_cluster_extension(tag: i32, question: impl Into<Bytes>) -> DescribeClusterRequest {
     DescribeClusterRequest::default().with_unknown_tagged_field(tag, question.into())
 }

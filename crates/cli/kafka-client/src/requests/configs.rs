@@ -6,7 +6,8 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 
 use super::text;
 
-/// The owner of configs: Kafka's code for the resource type, and the resource's name.
+/// A resource that has configs, such as a topic or a broker: Kafka's code for the resource type, and the resource's
+/// name.
 pub type ConfigResource<'a> = (i8, &'a str);
 
 /// Asks for the configs with these `names`, or for all configs with `None`.

@@ -20,12 +20,12 @@ pub const EARLIEST: i64 = -2;
 /// The replica id of a client that is not a broker.
 const CONSUMER_REPLICA_ID: BrokerId = BrokerId(-1);
 
-/// Writes a record batch to one partition, and allows the broker [`TIMEOUT_MS`].
+/// A Produce request that writes a record batch to one partition, with the timeout [`TIMEOUT_MS`].
 pub fn produce(topic: &str, partition: i32, acks: i16, batch: impl Into<Bytes>) -> ProduceRequest {
     produce_to_partitions(topic, [partition], acks, &batch.into())
 }
 
-/// Writes the same record batch to each of `partitions`, and allows the broker [`TIMEOUT_MS`].
+/// A Produce request that writes the same record batch to each of `partitions`, with the timeout [`TIMEOUT_MS`].
 pub fn produce_to_partitions(
     topic: &str,
     partitions: impl IntoIterator<Item = i32>,
@@ -102,7 +102,8 @@ pub fn offset_for_leader_epoch(
     OffsetForLeaderEpochRequest::default().with_topics(vec![topic])
 }
 
-/// For each pair of a partition and an offset, deletes the records below the offset. Allows the broker [`TIMEOUT_MS`].
+/// For each pair of a partition and an offset, deletes the records below the offset. The request has the timeout
+/// [`TIMEOUT_MS`].
 pub fn delete_records(topic: &str, offsets: impl IntoIterator<Item = (i32, i64)>) -> DeleteRecordsRequest {
     let entries = offsets.into_iter().map(|(partition, offset)| {
         DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset)

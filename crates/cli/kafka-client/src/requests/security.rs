@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use super::text;
 
 /// The code with which an ACL filter matches every resource type, pattern type, operation or permission.
-const ANY: i8 = 1;
+const ACL_FILTER_ANY: i8 = 1;
 
 /// Whom a quota applies to: `user`, `client-id` or both, each with a name, or with `None` for the default.
 pub type QuotaEntity<'a> = &'a [(&'a str, Option<&'a str>)];
@@ -59,13 +59,13 @@ pub fn create_acls(acls: impl IntoIterator<Item = AclCreation>) -> CreateAclsReq
 /// Deletes every ACL whose principal is `User:` followed by `user`.
 pub fn delete_acls_of_user(user: &str) -> DeleteAclsRequest {
     let filter = DeleteAclsFilter::default()
-        .with_resource_type_filter(ANY)
+        .with_resource_type_filter(ACL_FILTER_ANY)
         .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
+        .with_pattern_type_filter(ACL_FILTER_ANY)
         .with_principal_filter(Some(format!("User:{user}").into()))
         .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
+        .with_operation(ACL_FILTER_ANY)
+        .with_permission_type(ACL_FILTER_ANY);
     DeleteAclsRequest::default().with_filters(vec![filter])
 }
 

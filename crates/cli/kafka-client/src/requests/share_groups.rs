@@ -32,8 +32,9 @@ pub fn describe_share_group(group: &str) -> ShareGroupDescribeRequest {
     ShareGroupDescribeRequest::default().with_group_ids(vec![group_id(group)])
 }
 
-/// Acquires records from the partitions that are already in the member's share session, with `records_max` as both the
-/// limit and the batch size. If the caller sets a wait, the first byte ends it.
+/// A ShareFetch request for the partitions that are already in the member's share session, with `records_max` as both
+/// the limit and the batch size. Its `min_bytes` is 1, so if the caller adds a `max_wait_ms`, the broker answers as
+/// soon as it has any record.
 pub fn share_fetch(group: &str, member: &str, session_epoch: i32, records_max: i32) -> ShareFetchRequest {
     ShareFetchRequest::default()
         .with_group_id(Some(group_id(group)))

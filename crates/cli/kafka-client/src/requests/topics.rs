@@ -39,9 +39,9 @@ pub fn create_topic_on(name: &str, partitions: i32, brokers: &[i32], configs: &[
     request
 }
 
-/// Brings back a topic through one of Chronik's extensions of CreateTopics: `tag` selects undeleting or restoring, and
-/// `source` identifies the old topic. The request asks for 0 partitions, so a broker that ignores the tagged field
-/// refuses it instead of creating an empty topic.
+/// A CreateTopics request that undeletes a deleted topic or restores one, through an extension of Chronik. `tag` is the
+/// tagged field that selects which of the two, and `source` identifies the old topic. The request asks for 0
+/// partitions, so a broker that ignores the tagged field refuses it instead of creating an empty topic.
 pub fn create_topic_from(name: &str, replicas: i16, tag: i32, source: impl Into<Bytes>) -> CreateTopicsRequest {
     let mut request = create_topic(name, 0, replicas, &[]);
     request.topics[0].unknown_tagged_fields.insert(tag, source.into());

@@ -52,7 +52,7 @@ impl Given<'_> {
             Some(path) if name.ends_with(".url") => {
                 Some(format!("file:{}", absolute(path.trim_start_matches("//"))?.display()))
             }
-            _ if name == "sasl.jaas.config" => jaas::with_paths(value, absolute),
+            _ if name == "sasl.jaas.config" => jaas::with_replaced_paths(value, absolute),
             _ if (name.ends_with(".location") || name.ends_with(".keytab")) && !value.is_empty() => {
                 Some(absolute(value)?.display().to_string())
             }

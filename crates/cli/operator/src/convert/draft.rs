@@ -9,7 +9,7 @@ use config::value::Kind;
 use config::{Config, ConfigError, Given, Origin, Setting, Sources, broker};
 
 use super::properties::Property;
-use super::security::EXAMPLES;
+use super::security::EXAMPLE_VALUES;
 
 #[derive(Debug, Default)]
 pub(super) struct Draft {
@@ -115,17 +115,20 @@ impl Draft {
     pub(super) fn validate(&mut self) {
         while let Some((name, why)) = self.refusal() {
             // If one setting needs another, the missing one is the gap.
-            match EXAMPLES.iter().find(|(needed, _)| why.contains(needed) && !self.has(needed) && !why.contains("both"))
+            match EXAMPLE_VALUES
+                .iter()
+                .find(|(needed, _)| why.contains(needed) && !self.has(needed) && !why.contains("both"))
             {
                 Some((needed, example)) => self.gap(needed, why, Some(example)),
-                None => self.gap(&name, why, self.example_for_cluster(&name).as_deref()),
+                None => self.gap(&name, why, self.example_value_for_cluster(&name).as_deref()),
             }
         }
     }
 
-    /// Returns an example value for a setting whose converted value the broker refuses, if the broker is part of a
-    /// cluster and cannot use the setting's default.
-    fn example_for_cluster(&self, name: &str) -> Option<String> {
+    /// Returns an example to suggest for the setting `name`, after the broker has refused its converted value. Only the
+    /// addresses that a member of a cluster needs have an example, and only if the draft is for a cluster (it has
+    /// `raft-addr`).
+    fn example_value_for_cluster(&self, name: &str) -> Option<String> {
         let example = match name {
             "raft-addr" => format!("0.0.0.0:{}", self.value(name)?.rsplit_once(':')?.1),
             "bind-addr" => "0.0.0.0".to_owned(),

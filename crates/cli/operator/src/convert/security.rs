@@ -15,7 +15,7 @@ use super::properties::{Properties, Property, items};
 
 const OF_LISTENER: &str = "listener.name.";
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
-const NAME_RULES: &str = "sasl.kerberos.principal.to.local.rules";
+const PRINCIPAL_RULES_SETTING: &str = "sasl.kerberos.principal.to.local.rules";
 const AUTHORIZER: &str = "authorizer.class.name";
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// They have the same rules.
@@ -28,8 +28,8 @@ const WORDS: [&str; 8] =
     ["sasl", "ssl", "authorizer", "acl", "super.users", "delegation.token", "principal.builder", "max.reauth"];
 
 /// Endings of settings that others depend on, each with a value that stands in for it in a gap.
-pub(super) const EXAMPLES: [(&str, &str); 10] = [
-    (NAME_RULES, "RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//"),
+pub(super) const EXAMPLE_VALUES: [(&str, &str); 10] = [
+    (PRINCIPAL_RULES_SETTING, "RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//"),
     ("ssl.keystore.location", "/etc/chronik/broker.pem"),
     ("ssl.truststore.location", "/etc/chronik/ca.pem"),
     ("ssl.keystore.key", "-----BEGIN PRIVATE KEY----- ..."),
@@ -54,7 +54,7 @@ pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft:
     let mut names: Vec<_> = properties.iter().filter(is_ours).map(|it| (it.line, it.name.clone())).collect();
     // JAAS settings are converted last, so that the service name in their principal overrides
     // `sasl.kerberos.service.name`.
-    names.sort_by_key(|(line, name)| (name.ends_with(kerberos::JAAS), *line));
+    names.sort_by_key(|(line, name)| (name.ends_with(kerberos::JAAS_SETTING), *line));
     for property in names.iter().filter_map(|(_, name)| properties.take(name)) {
         // Kafka takes these with or without the mechanism's name.
         let name = property.name.replace(".oauthbearer.sasl.oauthbearer.", ".sasl.oauthbearer.");
@@ -65,7 +65,7 @@ pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft:
         };
         let needs = ["SSL", "SASL"].into_iter().find(|it| plain.starts_with(&format!("{}.", it.to_lowercase())));
         match broker::setting(&name) {
-            None if plain == kerberos::JAAS && listeners.may_have(owner, "SASL") => {
+            None if plain == kerberos::JAAS_SETTING && listeners.may_have(owner, "SASL") => {
                 kerberos::convert_jaas(&property, draft)
             }
             None => drop_unsupported(&property, plain, draft),
@@ -105,7 +105,7 @@ pub(super) fn protect_peers(listeners: &Listeners, draft: &mut Draft) {
 fn drop_unsupported(property: &Property, plain: &str, draft: &mut Draft) {
     let refusal = broker::without_effect().find(|(refused, _)| *refused == plain).map(|(_, why)| why);
     match refusal {
-        _ if plain == kerberos::JAAS => draft.discard(property, "no listener for clients uses it"),
+        _ if plain == kerberos::JAAS_SETTING => draft.discard(property, "no listener for clients uses it"),
         _ if plain.ends_with("sasl.jaas.config") => draft.lose(Loss::Users, property.origin()),
         _ if !is_about_security(property) => draft.discard(property, "a listener has no such setting of its own"),
         Some(why) if !plain.ends_with(".class") && !plain.starts_with("delegation.") => draft.discard(property, why),
@@ -135,7 +135,7 @@ fn carry_over(property: &Property, name: &str, kind: Kind, draft: &mut Draft) {
 }
 
 fn example(name: &str) -> Option<&'static str> {
-    EXAMPLES.iter().find(|(ending, _)| name.ends_with(ending)).map(|(_, example)| *example)
+    EXAMPLE_VALUES.iter().find(|(ending, _)| name.ends_with(ending)).map(|(_, example)| *example)
 }
 
 /// Leaves out what this broker lacks.
@@ -160,7 +160,7 @@ fn translate(name: &str, text: &str, origin: &str, draft: &mut Draft) -> Result<
         is_kafkas
             .then(|| STANDARD_AUTHORIZER.into())
             .ok_or(format!("{origin} is a plugin; only Kafka's ACLs are built in"))
-    } else if name.ends_with(NAME_RULES) {
+    } else if name.ends_with(PRINCIPAL_RULES_SETTING) {
         NameRules::parse(text).map(|_| text.to_owned()).map_err(|why| format!("{origin}: {why}"))
     } else if name.ends_with("ssl.client.auth") {
         Ok(text.to_lowercase())
