@@ -17,14 +17,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::audit::Audit;
 use crate::bottleneck::Verdict;
-use crate::traffic::{Backlog, Traffic};
+use crate::traffic::{BacklogFigures, Traffic};
 pub(crate) use latency::Latency;
 pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
 pub(crate) use timeline::{Interval, Timeline};
 
-/// An open loop has missed its rate if it reaches less than this fraction of it. The margin allows for responses that
-/// fall just outside the measured window.
-const RATE_SHARE_MIN: f64 = 0.98;
+/// A run with a fixed `--rate` has missed that rate if it reaches less than this fraction of it. The margin allows for
+/// responses that arrive just outside the measured time.
+const REACHED_RATE_FRACTION_MIN: f64 = 0.98;
 
 /// A period in which a thread received no successful answer.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ pub(crate) struct Figures {
     /// What the clients have sent and received. The modes commit and rebalance do not count it.
     pub traffic: Option<Traffic>,
     /// How fast the records of `--backlog` were read. `None` without that flag.
-    pub backlog: Option<Backlog>,
+    pub backlog: Option<BacklogFigures>,
     /// Result of the audit, if there was one.
     pub audit: Option<Audit>,
     /// The verdict on what limited the run, as far as the measurements show.
@@ -153,15 +153,15 @@ impl Figures {
         }
     }
 
-    /// Adds the producers' measurements (`acks`) to the consumers' figures of an end-to-end run: failures, the time
-    /// until the acknowledgement, and how late records were sent.
-    pub(crate) fn with_acks(mut self, acks: Self) -> Self {
-        self.add_failures(&acks);
-        for (seconds, interval) in acks.timeline.spans() {
+    /// Combines these figures, which the consumers of an end-to-end run have measured, with those of its producers:
+    /// their failures, the time until the acknowledgement, and how late records were sent.
+    pub(crate) fn with_producer_figures(mut self, producer_figures: Self) -> Self {
+        self.add_failures(&producer_figures);
+        for (seconds, interval) in producer_figures.timeline.timed_intervals() {
             self.timeline.record_failures(seconds.start.midpoint(seconds.end), interval.failed);
         }
-        self.histograms.ack = acks.histograms.latency;
-        self.histograms.send_late = acks.histograms.send_late;
+        self.histograms.ack = producer_figures.histograms.latency;
+        self.histograms.send_late = producer_figures.histograms.send_late;
         self.with_percentiles()
     }
 
@@ -188,10 +188,11 @@ impl Figures {
         self
     }
 
-    /// Whether an open loop fell short of `rate`. `records_in_transit` records count as answered, because the responses
-    /// to the last requests may arrive after the window's end. At a low rate, those are a large share of all records.
+    /// Whether a run with a fixed rate (an open loop) has fallen short of `rate`. The number `records_in_transit` is
+    /// added to the answered records, because the responses to the last requests may arrive after the measured time. At
+    /// a low rate, those few records would be enough to miss the rate.
     pub(crate) fn missed_rate(&self, rate: f64, records_in_transit: u64) -> bool {
-        ((self.messages + records_in_transit) as f64) < rate * self.elapsed_s * RATE_SHARE_MIN
+        ((self.messages + records_in_transit) as f64) < rate * self.elapsed_s * REACHED_RATE_FRACTION_MIN
     }
 
     /// Whether the run is valid: something was measured, nothing failed, and the audit found no fault.

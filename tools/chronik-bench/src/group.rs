@@ -27,7 +27,7 @@ use crate::topic::Topics;
 use crate::{interrupt, wait};
 
 /// The longest session timeout that brokers allow by default. A member with it needs no heartbeats.
-pub(crate) const LONGEST_SESSION_MS: i32 = 1_800_000;
+pub(crate) const SESSION_TIMEOUT_MS_MAX: i32 = 1_800_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 /// From version 4 on, a request may ask for several coordinators.
 const FIND_VERSION_MAX: i16 = 3;
@@ -37,7 +37,7 @@ const SYNC_VERSION_MAX: i16 = 3;
 pub(crate) const HEARTBEAT_VERSION_MAX: i16 = 3;
 /// From version 8 on, a request may name several groups.
 const FETCH_VERSION_MAX: i16 = 7;
-const DELETE_VERSION_MAX: i16 = 2;
+const DELETE_GROUPS_VERSION_MAX: i16 = 2;
 pub(crate) const COMMIT_VERSION_MAX: i16 = 8;
 const RETRY: Duration = Duration::from_millis(5);
 
@@ -158,12 +158,15 @@ pub(crate) fn create(name: &str, plan: &Plan, start_offsets: &[i64]) -> Result<(
 pub(crate) fn delete(name: &str, options: &Options) -> Result<()> {
     let member = Member::new(name);
     let request = requests::delete_group(name);
-    let mut wire = connect(&coordinator(&member, &mut bootstrap(options)?)?, &options.login())?;
-    wire.call(&request, DELETE_VERSION_MAX)?.results.iter().try_for_each(|it| check("DeleteGroups", it.error_code))
+    let mut wire = connect(&coordinator_address(&member, &mut bootstrap(options)?)?, &options.login())?;
+    wire.call(&request, DELETE_GROUPS_VERSION_MAX)?
+        .results
+        .iter()
+        .try_for_each(|it| check("DeleteGroups", it.error_code))
 }
 
 /// Asks for the address of the group's coordinator, without retrying.
-pub(crate) fn coordinator(member: &Member, wire: &mut Wire) -> Result<String> {
+pub(crate) fn coordinator_address(member: &Member, wire: &mut Wire) -> Result<String> {
     let found = wire.call(&requests::find_group_coordinator(member.group()), FIND_VERSION_MAX)?;
     check("FindCoordinator", found.error_code).map(|()| address(&found.host, found.port))
 }
@@ -172,7 +175,8 @@ pub(crate) fn coordinator(member: &Member, wire: &mut Wire) -> Result<String> {
 pub(crate) fn find_coordinator(member: &Member, options: &Options, connections: &mut Connections) -> Result<String> {
     let until = Instant::now() + options.timeout;
     loop {
-        match ask_for_coordinator(member, &options.bootstrap_servers, connections).map_err(anyhow::Error::downcast) {
+        match find_loaded_coordinator(member, &options.bootstrap_servers, connections).map_err(anyhow::Error::downcast)
+        {
             Ok(coordinator) => return Ok(coordinator),
             Err(Ok(error)) => {
                 ensure!(ResponseError::is_retriable(&error), "group {}: {error}", member.group().as_str())
@@ -186,8 +190,8 @@ pub(crate) fn find_coordinator(member: &Member, options: &Options, connections: 
     }
 }
 
-fn ask_for_coordinator(member: &Member, bootstrap: &str, connections: &mut Connections) -> Result<String> {
-    let coordinator = coordinator(member, connections.to(bootstrap)?)?;
+fn find_loaded_coordinator(member: &Member, bootstrap: &str, connections: &mut Connections) -> Result<String> {
+    let coordinator = coordinator_address(member, connections.to(bootstrap)?)?;
     // The coordinator may still be loading the group; then this request fails.
     let request = OffsetFetchRequest::default().with_group_id(member.group().clone());
     let fetched = connections.to(&coordinator)?.call(&request, FETCH_VERSION_MAX)?;

@@ -61,11 +61,11 @@ pub(crate) enum Load {
 impl Load {
     /// Creates the part of the configured load that `thread` generates.
     pub(crate) fn new(options: &Options, window: Window, thread: u32) -> Self {
-        let records = options.records.map_or(u64::MAX, |records| share(records, thread, options.threads));
+        let records = options.records.map_or(u64::MAX, |records| share_of_thread(records, thread, options.threads));
         match options.rate() {
             Some(rate) => Self::Open(Open::new(rate, thread, options.threads, window, records)),
             None => {
-                let concurrency = share(options.concurrency(), thread, options.threads).max(1);
+                let concurrency = share_of_thread(options.concurrency(), thread, options.threads).max(1);
                 Self::Closed(Closed::new(concurrency, window, records))
             }
         }
@@ -90,7 +90,7 @@ impl Load {
 
 /// Divides `count` among the threads and returns the share of `thread`. Shares differ by at most one, and sum to
 /// `count`.
-pub(crate) fn share(count: u64, thread: u32, threads: u32) -> u64 {
+pub(crate) fn share_of_thread(count: u64, thread: u32, threads: u32) -> u64 {
     let thread = u64::from(thread);
     let threads = u64::from(threads);
     count / threads + u64::from(thread < count % threads)
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn shares_add_up() {
         for (count, threads) in [(10, 3), (1, 4), (128, 1), (0, 2)] {
-            assert_eq!((0..threads).map(|thread| share(count, thread, threads)).sum::<u64>(), count);
+            assert_eq!((0..threads).map(|thread| share_of_thread(count, thread, threads)).sum::<u64>(), count);
         }
     }
 }

@@ -87,6 +87,6 @@ fn execute(options: &Options, arguments: &[String]) -> Result<bool> {
         interrupt::catch_signals();
         return sweep::run(options, arguments);
     }
-    SweepAndOutputFlags::check_merge(&Options::command().try_get_matches_from(arguments)?)?;
+    SweepAndOutputFlags::check_merge_flags(&Options::command().try_get_matches_from(arguments)?)?;
     merge::run(&options.study, arguments)
 }

@@ -38,7 +38,7 @@ pub(crate) const CONCURRENCY_DEFAULT: u64 = 128;
 const WARM_UP_DEFAULT: Duration = Duration::from_secs(2);
 /// The default of `--warm-up` with `--workload`. It is longer because a workload usually has many new partitions, whose
 /// first writes are slow.
-const WORKLOAD_WARM_UP: Duration = Duration::from_secs(5);
+const WORKLOAD_WARM_UP_DEFAULT: Duration = Duration::from_secs(5);
 /// Java's default of `batch.size`.
 pub(crate) const JAVA_BATCH_BYTES: u64 = 16 << 10;
 /// Java's default of `max.in.flight.requests.per.connection`.
@@ -79,16 +79,17 @@ pub(crate) struct Options {
     pub profile: Option<kafka_client::Settings>,
 
     /// A built-in workload, or a TOML file whose keys are flags. Flags override it
-    #[arg(long, value_name = "NAME|FILE", long_help = workload::help(), help_heading = "What to run")]
+    #[arg(long, value_name = "NAME|FILE", long_help = workload::help_text(), help_heading = "What to run")]
     pub workload: Option<String>,
     /// Print a built-in workload, as a start for a file of your own
-    #[arg(long, value_name = "NAME", value_parser = workload::built_in, exclusive = true, help_heading = "What to run")]
+    #[arg(long, value_name = "NAME", value_parser = workload::built_in_toml, exclusive = true, help_heading = "What to run")]
     #[serde(skip)]
     pub print_workload: Option<&'static str>,
-    /// The workload's settings that do not apply beside the flags.
+    /// The names of the workload's settings that were dropped, because flags on the command line contradict them or
+    /// make them ineffective.
     #[arg(skip)]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub left_out: Vec<String>,
+    #[serde(rename = "left_out", skip_serializing_if = "Vec::is_empty")]
+    pub dropped_workload_settings: Vec<String>,
     /// What to do
     #[arg(long, value_enum, default_value = "produce", help_heading = "What to run")]
     pub mode: Mode,
@@ -236,7 +237,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Returns the records per second of an open loop, or `None` for a closed loop.
+    /// Returns `--rate` in records per second, or `None` if the run has no fixed rate (a closed loop).
     pub(crate) fn rate(&self) -> Option<f64> {
         self.rate.map(|rate| match rate {
             Rate::Records(records) => records,
@@ -288,7 +289,8 @@ impl Options {
         self.command_config.clone().map(|config| config.0).unwrap_or_default()
     }
 
-    /// Whether each record's value begins with an `Identity`, which the audit and end-to-end latencies need.
+    /// Whether each record's value begins with a header (`Identity`) that identifies the record and has its due time.
+    /// The audit and end-to-end latencies need that header.
     pub(crate) fn carries_identity(&self) -> bool {
         self.audit || self.mode == Mode::EndToEnd
     }
@@ -316,10 +318,12 @@ impl Options {
         u64::from(self.batch_records) * u64::from(self.partitions_per_request)
     }
 
-    /// Returns how many records of an open loop may be unanswered at the end of the window even with the fastest
-    /// broker: one request, and the records that linger in batches.
+    /// Returns how many records of a run with a fixed rate may still be unanswered when the measured time ends, even
+    /// with an infinitely fast broker: those of one request, and those that wait in the producer's batches for
+    /// `--linger-ms`.
     pub(crate) fn records_in_transit(&self) -> u64 {
-        // The linger counts for at most a quarter of the run. Otherwise a long linger would let any rate count as kept.
+        // The linger time is capped at a quarter of the run. Otherwise, with a long linger, nearly all records would
+        // count as in transit, and the run would seem to reach any rate.
         let linger_s = (self.linger_ms / 1e3).min(self.duration.as_secs_f64() / 4.0);
         let lingering = self.rate().unwrap_or(0.0) * linger_s;
         self.records_per_request().saturating_add(lingering as u64)
@@ -328,7 +332,7 @@ impl Options {
     pub(crate) fn warm_up(&self) -> Duration {
         self.warm_up.unwrap_or(match self.mode {
             Mode::Consume => Duration::ZERO,
-            _ if self.workload.is_some() => WORKLOAD_WARM_UP,
+            _ if self.workload.is_some() => WORKLOAD_WARM_UP_DEFAULT,
             _ => WARM_UP_DEFAULT,
         })
     }

@@ -9,17 +9,17 @@ mod tables;
 
 use std::fmt::Write as _;
 
-pub(crate) use origin::{Provenance, this_machine};
+pub(crate) use origin::{Provenance, describe_this_machine};
 
 use crate::clock;
 use crate::plot::{Chart, Charts, escaped};
-use crate::sweep::{SweepResults, grouped};
+use crate::sweep::{SweepResults, group_by_key};
 
 const CHART_WIDTH: f64 = 540.0;
 
-pub(crate) fn render(results: &SweepResults, origin: &Provenance) -> String {
+pub(crate) fn render(results: &SweepResults, provenance: &Provenance) -> String {
     let title = escaped(&results.title());
-    let setup = escaped(&results.setup().join(", "));
+    let setup = escaped(&results.common_settings().join(", "));
     let mut html = format!(
         "<!DOCTYPE html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
@@ -27,40 +27,41 @@ pub(crate) fn render(results: &SweepResults, origin: &Provenance) -> String {
          <title>{title}</title>\n<style>{}</style>\n<h1>{title}</h1>\n<p>{setup}</p>\n",
         style::SHEET
     );
-    put_troubles(&mut html, results);
-    match results.answers.is_empty() {
+    put_alerts(&mut html, results);
+    match results.search_results.is_empty() {
         true => findings::put_bottlenecks(&mut html, results),
-        false => findings::put_answers(&mut html, results),
+        false => findings::put_search_results(&mut html, results),
     }
-    tables::put_spreads(&mut html, results);
+    tables::put_repeats_table(&mut html, results);
     let charts = Charts::of(results);
     if results.runs.len() > 1 {
         let about = "Lower and further right is better. A label is the swept value. Repeated runs have a dot at their \
                      median, and a bar over their range.";
         put_charts(&mut html, "Latency against throughput", about, &charts.latency_against_throughput());
     }
-    if let Some(flag) = results.flags().first() {
+    if let Some(flag) = results.swept_flags().first() {
         let all: Vec<Chart> = [charts.throughput()].into_iter().chain(charts.latency().pop()).collect();
         put_charts(&mut html, &format!("By {flag}"), "", &all);
     }
-    tables::put_figures(&mut html, results);
-    findings::put_runs(&mut html, results);
+    tables::put_figures_table(&mut html, results);
+    findings::put_run_details(&mut html, results);
     let about =
         "Each further nine has the same width. A curve has the samples of all repeats, and ends where they end.";
     put_charts(&mut html, "Latency by percentile", about, &charts.percentiles());
-    tables::put_traffic(&mut html, results);
-    put_origin(&mut html, results, origin);
+    tables::put_traffic_table(&mut html, results);
+    put_provenance(&mut html, results, provenance);
     html + "</html>\n"
 }
 
-fn put_troubles(html: &mut String, results: &SweepResults) {
+fn put_alerts(html: &mut String, results: &SweepResults) {
     let warnings = Vec::from_iter(results.warnings().iter().map(|warning| escaped(warning)));
     if !warnings.is_empty() {
         let _ = writeln!(html, "<p class=\"alert\">{}</p>", warnings.join("<br>\n"));
     }
     let troubled = results.runs.iter().filter(|run| !run.troubles().is_empty()).count();
-    // Every search has steps that fail, so the alert is shown only for a page without searches.
-    if troubled > 0 && results.answers.is_empty() {
+    // The alert about failed runs is not shown for `--max-p99`, because a search for the highest rate always has runs
+    // that fail.
+    if troubled > 0 && results.search_results.is_empty() {
         let _ = writeln!(
             html,
             "<p class=\"alert\">{troubled} of {} runs had errors or missed the rate. The charts mark them with a cross, \
@@ -75,10 +76,10 @@ fn put_charts(html: &mut String, heading: &str, about: &str, charts: &[Chart]) {
         return;
     }
     let _ = writeln!(html, "<h2>{}</h2>\n<p>{about}</p>", escaped(heading));
-    put_grid(html, "charts", CHART_WIDTH, charts);
+    put_chart_grid(html, "charts", CHART_WIDTH, charts);
 }
 
-fn put_grid(html: &mut String, class: &str, width: f64, charts: &[Chart]) {
+fn put_chart_grid(html: &mut String, class: &str, width: f64, charts: &[Chart]) {
     let _ = writeln!(html, "<div class=\"{class}\">");
     for chart in charts {
         let (elements, height) = chart.draw(width);
@@ -87,22 +88,25 @@ fn put_grid(html: &mut String, class: &str, width: f64, charts: &[Chart]) {
     html.push_str("</div>\n");
 }
 
-fn put_origin(html: &mut String, results: &SweepResults, origin: &Provenance) {
-    let _ = writeln!(html, "<h2>How it was measured</h2>\n<pre>{}</pre>\n<dl>", escaped(&origin.command));
+fn put_provenance(html: &mut String, results: &SweepResults, provenance: &Provenance) {
+    let _ = writeln!(html, "<h2>How it was measured</h2>\n<pre>{}</pre>\n<dl>", escaped(&provenance.command));
     let mut put = |term: &str, text: &str| {
         let _ = writeln!(html, "<dt>{}</dt><dd>{}</dd>", escaped(term), escaped(text));
     };
     for cluster in &results.clusters {
         let target = &cluster.target;
-        put(&format!("Target {}", target.name), &format!("{} at {}", cluster.size(), target.bootstrap_servers));
+        put(
+            &format!("Target {}", target.name),
+            &format!("{} at {}", cluster.describe_size(), target.bootstrap_servers),
+        );
     }
     if results.clusters.len() > 1 {
         put("Order", "one target at a time, in reverse order at every other step");
     }
-    for alike in grouped(results.runs.iter().flat_map(|run| &run.generators), |generator| &generator.machine) {
+    for alike in group_by_key(results.runs.iter().flat_map(|run| &run.generators), |generator| &generator.machine) {
         put("Load generator's machine", &alike[0].machine);
     }
-    put("Brokers' hardware", origin.broker_hardware.as_deref().unwrap_or("not stated (--broker-hardware)"));
+    put("Brokers' hardware", provenance.broker_hardware.as_deref().unwrap_or("not stated (--broker-hardware)"));
     let started = clock::utc(results.runs.first().map_or(0, |run| run.figures.timeline.start_unix_ms));
     put("Started", &format!("{started}, by chronik-bench {}", program::version::text()));
     html.push_str("</dl>\n");
@@ -141,7 +145,7 @@ mod tests {
             evidence: vec!["<s>".to_owned()],
             unknown: vec!["<em>".to_owned()],
         });
-        results.early_end = Some("<tt>".to_owned());
+        results.early_end_reason = Some("<tt>".to_owned());
         let html = page(&results);
         for tag in ["q", "s", "em", "tt", "script", "u", "img", "hr", "i", "b"] {
             assert!(html.contains(&format!("&lt;{tag}&gt;")) && !html.contains(&format!("<{tag}>")), "{tag}");

@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 pub(crate) use chart::Chart;
 use chart::{LINE_HEIGHT, put_text, text_width};
 pub(crate) use charts::Charts;
-pub(crate) use time::over_time;
+pub(crate) use time::timeline_charts;
 
 use crate::sweep::SweepResults;
 
@@ -27,8 +27,9 @@ pub(crate) fn draw(results: &SweepResults) -> String {
     let mut body = String::new();
     let mut y = 30.0;
     put_text(&mut body, (MARGIN, y), r#"font-size="16" font-weight="bold""#, &results.title());
-    let clusters = results.clusters.iter().map(|cluster| format!("{}: {}", cluster.target.name, cluster.size()));
-    for line in [wrapped(results.setup()), wrapped(clusters.collect())].concat() {
+    let clusters =
+        results.clusters.iter().map(|cluster| format!("{}: {}", cluster.target.name, cluster.describe_size()));
+    for line in [wrapped(results.common_settings()), wrapped(clusters.collect())].concat() {
         y += LINE_HEIGHT;
         put_text(&mut body, (MARGIN, y), "", &line);
     }
@@ -107,7 +108,7 @@ mod tests {
     fn a_stall_breaks_the_lines_of_latency_over_time() {
         let mut run = results("--target a=x:1").runs.remove(0);
         run.figures.timeline.intervals[2] = crate::figures::Interval { failed: 7, ..Default::default() };
-        let charts = over_time(&run);
+        let charts = timeline_charts(&run);
         assert_eq!([charts[0].y_values()[2], charts[2].y_values()[2]], [0.0, 7.0]);
         assert_eq!(charts[1].draw(WIDTH).0.matches("<polyline").count(), 4);
     }

@@ -11,7 +11,7 @@ use units::{count, thousands};
 use crate::bottleneck::Verdict;
 use crate::figures::Figures;
 use crate::options::{ClientKind, Compression, Options};
-use crate::traffic::{Backlog, Traffic};
+use crate::traffic::{BacklogFigures, Traffic};
 
 /// If `error` is an authorization failure, as the protocol or librdkafka spells it, returns advice on the ACLs that the
 /// user needs.
@@ -54,7 +54,7 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
         let unsent = thousands(figures.unsent);
         line("UNSENT", format!("{unsent} records were due and never sent: broker or client cannot keep this rate"));
     }
-    if let Some(Backlog { records, records_read, elapsed_s, mb_per_s }) = figures.backlog {
+    if let Some(BacklogFigures { records, records_read, elapsed_s, mb_per_s }) = figures.backlog {
         let part = format!("{} of {} records", thousands(records_read), thousands(records));
         line("backlog", format!("{part} read in {elapsed_s:.2} s   {mb_per_s:.1} MB/s"));
         if elapsed_s < figures.elapsed_s / 2.0 {
@@ -93,7 +93,8 @@ pub(crate) fn text(options: &Options, figures: &Figures) -> String {
 }
 
 fn heading(options: &Options) -> String {
-    let mut subjects = settings::by_subject(options).into_iter().map(|(name, settings)| (name, settings.join(", ")));
+    let mut subjects =
+        settings::describe_by_subject(options).into_iter().map(|(name, settings)| (name, settings.join(", ")));
     let target = options.targets.first().map_or_else(String::new, |target| format!("{}: ", target.name));
     let mut text = format!("{target}{}\n", subjects.next().unwrap_or_default().1);
     let caveat = match options.client {

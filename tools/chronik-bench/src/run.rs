@@ -41,8 +41,8 @@ pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     if (options.delete_topic || options.temporary_topic)
         && let Err(error) = topic::delete(&options, &topics_to_delete)
     {
-        // With `--delete-topic`, a failed deletion is an error, unless the run has failed first. Otherwise it is only
-        // reported.
+        // A failed deletion fails the command only if `--delete-topic` asked for it and the run itself has succeeded.
+        // In all other cases it is printed as a warning.
         if options.delete_topic && outcome.is_ok() {
             return Err(error);
         }
@@ -52,7 +52,7 @@ pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
 }
 
 fn measure(options: &Options, topics: Topics) -> Result<(Options, Figures)> {
-    let options = in_effect(options, &topics);
+    let options = effective_options(options, &topics);
     let plan = Arc::new(Plan::new(&options, topics));
     let figures = match options.mode {
         Mode::Produce | Mode::EndToEnd => produce::run(&plan),
@@ -64,7 +64,7 @@ fn measure(options: &Options, topics: Topics) -> Result<(Options, Figures)> {
 }
 
 /// Returns a copy of the options in which defaults are replaced by the values that the run uses.
-fn in_effect(options: &Options, topics: &Topics) -> Options {
+fn effective_options(options: &Options, topics: &Topics) -> Options {
     let is_consume = options.mode == Mode::Consume;
     let builds_batches = options.produces() && options.client != ClientKind::Raw;
     let is_java_like = options.client == ClientKind::JavaLike;

@@ -26,13 +26,13 @@ use std::time::Duration;
 
 pub(crate) use answer::SearchResult;
 use anyhow::{Context, Result, ensure};
-pub(crate) use case::{SweepCase, SweptValue, grouped};
-pub(crate) use differences::differences;
+pub(crate) use case::{SweepCase, SweptValue, group_by_key};
+pub(crate) use differences::describe_differences;
 pub(crate) use output::Output;
 pub(crate) use record::FinishedRun;
 pub(crate) use results::{Cluster, SweepResults};
 use search::RateSearch;
-pub(crate) use spread::{RepeatedCase, Spread, rounded};
+pub(crate) use spread::{RepeatedCase, Spread, format_figure};
 
 use crate::options::{Options, Target};
 use crate::page::Provenance;
@@ -40,7 +40,7 @@ use crate::{interrupt, report, run, topic};
 
 /// Returns whether the command has succeeded: see [`SweepResults::is_success`].
 pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
-    let points = points(options, arguments)?;
+    let points = swept_combinations(options, arguments)?;
     let mut output = Output::open(&options.study, Provenance::new(arguments, options.study.broker_hardware.clone()))?;
     if options.study.is_single_run() && options.targets.is_empty() {
         let (options, figures) = run::run(options)?;
@@ -49,30 +49,29 @@ pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
         output.write_json_line(&run)?;
         return Ok(run.figures.is_clean());
     }
-    let clusters = clusters(&options_at(options, arguments, &points[0])?)?;
+    let clusters = clusters(&options_with(options, arguments, &points[0])?)?;
     let mut sweep =
         RunningSweep { options, arguments, output, results: SweepResults { clusters, ..SweepResults::default() } };
     let outcome = sweep.measure_all(&points);
-    sweep.results.early_end = outcome.as_ref().err().map(|error| format!("{error:#}"));
+    sweep.results.early_end_reason = outcome.as_ref().err().map(|error| format!("{error:#}"));
     let finished = sweep.output.finish(&sweep.results);
     outcome.and(finished).map(|()| sweep.results.is_success())
 }
 
-/// Returns every combination of the swept values. Each combination is a "point" of the sweep. Fails if one of them
-/// cannot be run.
-fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<SweptValue>>> {
-    options.study.check()?;
+/// Returns every combination of the values of the `--sweep` flags. Fails if one of them cannot be run.
+fn swept_combinations(options: &Options, arguments: &[String]) -> Result<Vec<Vec<SweptValue>>> {
+    options.study.check_sweeps()?;
     let mut points = vec![Vec::new()];
     for sweep in &options.study.sweep {
-        let settings = sweep.values.iter().map(|value| SweptValue { flag: sweep.flag.clone(), value: value.clone() });
+        let swept = sweep.values.iter().map(|value| SweptValue { flag: sweep.flag.clone(), value: value.clone() });
         let extended = |setting| points.iter().map(move |point| [point, std::slice::from_ref(&setting)].concat());
-        points = settings.flat_map(extended).collect();
+        points = swept.flat_map(extended).collect();
     }
     let mut servers = Vec::new();
     for point in &points {
-        servers.push(options_at(options, arguments, point)?.bootstrap_servers);
+        servers.push(options_with(options, arguments, point)?.bootstrap_servers);
         if options.study.max_p99.is_some() {
-            let step = options_at(options, arguments, &[&[SweptValue::rate(1.0)], &point[..]].concat())
+            let step = options_with(options, arguments, &[&[SweptValue::rate(1.0)], &point[..]].concat())
                 .context("--max-p99 needs a load that can have a --rate")?;
             ensure!(step.records.is_none(), "--max-p99 needs steps of a fixed time: give --duration, not --records");
         }
@@ -82,15 +81,16 @@ fn points(options: &Options, arguments: &[String]) -> Result<Vec<Vec<SweptValue>
     Ok(points)
 }
 
-/// The checked options of the command line with `settings` appended.
-fn options_at(typed: &Options, arguments: &[String], settings: &[SweptValue]) -> Result<Options> {
+/// Parses and checks the command line `arguments` with the flags `swept` appended. `typed_options` is the result of
+/// parsing `arguments` alone.
+fn options_with(typed_options: &Options, arguments: &[String], swept: &[SweptValue]) -> Result<Options> {
     let checked = |options: Options| options.check().map(|()| options);
-    if settings.is_empty() {
+    if swept.is_empty() {
         // The command line is not parsed again: parsing reads the files that flags name, and a pipe can be read only
         // once.
-        return checked(typed.clone());
+        return checked(typed_options.clone());
     }
-    let appended = Vec::from_iter(settings.iter().map(SweptValue::to_string));
+    let appended = Vec::from_iter(swept.iter().map(SweptValue::to_string));
     Options::from_arguments(&[arguments, &appended].concat()).and_then(checked).context(appended.join(" "))
 }
 
@@ -108,8 +108,8 @@ fn clusters(options: &Options) -> Result<Vec<Cluster>> {
     targets.iter().map(contact).collect()
 }
 
-/// Returns the (step, cluster) indexes of all runs, in the order of measuring. The clusters' order is reversed in every
-/// other step.
+/// Returns the (step, cluster) indexes of all runs, in the order in which they are made. A step is one combination of
+/// swept values in one round of `--repeat`. Every second step visits the clusters in reverse order.
 fn measuring_order(steps: usize, clusters: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..steps).flat_map(move |step| {
         (0..clusters).map(move |turn| (step, if step.is_multiple_of(2) { turn } else { clusters - 1 - turn }))
@@ -127,14 +127,14 @@ struct RunningSweep<'a> {
 impl RunningSweep<'_> {
     fn measure_all(&mut self, points: &[Vec<SweptValue>]) -> Result<()> {
         let study = &self.options.study;
-        self.results.early_end = Some("chronik-bench was killed, or is still running".to_owned());
+        self.results.early_end_reason = Some("chronik-bench was killed, or is still running".to_owned());
         for (step, cluster) in measuring_order(points.len() * usize::from(study.repeat), self.results.clusters.len()) {
             let target = self.options.targets.get(cluster).map(|target| target.name.clone());
             let case = SweepCase { target, swept: points[step % points.len()].clone() };
             match study.max_p99 {
-                Some(max_p99) => self.search(&case, max_p99)?,
+                Some(max_p99) => self.search_highest_rate(&case, max_p99)?,
                 None => {
-                    let run = self.measure(case, None)?;
+                    let run = self.measure_case(case, None)?;
                     self.save_run(run)?;
                 }
             }
@@ -142,30 +142,33 @@ impl RunningSweep<'_> {
         Ok(())
     }
 
-    fn search(&mut self, case: &SweepCase, max_p99: Duration) -> Result<()> {
-        let options = options_at(self.options, self.arguments, &case.swept)?;
+    fn search_highest_rate(&mut self, case: &SweepCase, max_p99: Duration) -> Result<()> {
+        let options = options_with(self.options, self.arguments, &case.swept)?;
         let max_p99_ms = max_p99.as_nanos() as f64 / 1e6;
         let mut search = RateSearch::new(options.rate(), options.duration);
         let mut steps = Vec::new();
-        let earlier_answers = self.results.answers.len();
+        let earlier_answers = self.results.search_results.len();
         for _ in 0..options.study.search_steps {
-            let lacks_cause = self.results.answers.get(earlier_answers).is_some_and(SearchResult::lacks_cause);
-            let Some(rate) = search.next_rate().or(search.overload_rate().filter(|_| lacks_cause)) else { break };
-            let step = self.measure(case.at_rate(rate), Some(max_p99_ms))?;
+            let lacks_cause =
+                self.results.search_results.get(earlier_answers).is_some_and(SearchResult::lacks_bottleneck_cause);
+            let Some(rate) = search.next_rate().or(search.next_overload_rate().filter(|_| lacks_cause)) else {
+                break;
+            };
+            let step = self.measure_case(case.at_rate(rate), Some(max_p99_ms))?;
             search.record_step(rate, step.troubles().is_empty());
             steps.push(step.clone());
             // The search's result is replaced after every step, so that a search that ends early still has one.
-            self.results.answers.truncate(earlier_answers);
-            self.results.answers.push(SearchResult::new(case, max_p99_ms, &search, &steps));
+            self.results.search_results.truncate(earlier_answers);
+            self.results.search_results.push(SearchResult::new(case, max_p99_ms, &search, &steps));
             self.save_run(step)?;
         }
         Ok(())
     }
 
-    fn measure(&self, case: SweepCase, max_p99_ms: Option<f64>) -> Result<FinishedRun> {
+    fn measure_case(&self, case: SweepCase, max_p99_ms: Option<f64>) -> Result<FinishedRun> {
         interrupt::check()?;
-        let target = &self.results.clusters[self.results.cluster_of(&case)].target;
-        let mut options = options_at(self.options, self.arguments, &case.swept)?;
+        let target = &self.results.clusters[self.results.cluster_index(&case)].target;
+        let mut options = options_with(self.options, self.arguments, &case.swept)?;
         options.bootstrap_servers.clone_from(&target.bootstrap_servers);
         options.targets.retain(|other| other == target);
         let name = case.name_or(&target.name);
@@ -178,6 +181,6 @@ impl RunningSweep<'_> {
     fn save_run(&mut self, run: FinishedRun) -> Result<()> {
         let written = self.output.write_json_line(&run);
         self.results.runs.push(run);
-        written.and(self.output.save(&self.results))
+        written.and(self.output.update_svg_and_html(&self.results))
     }
 }

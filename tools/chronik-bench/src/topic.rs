@@ -15,7 +15,7 @@ use kafka_client::wire::{Wire, address};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
-pub(crate) use offsets::{At, offsets};
+pub(crate) use offsets::{OffsetKind, offsets};
 pub(crate) use prepare::{delete, prepare};
 
 use crate::client::{bootstrap, explain};
@@ -30,7 +30,7 @@ pub(crate) struct Topics {
     pub names: Vec<String>,
     /// The broker id of each partition's leader, or -1 if the partition has none.
     pub leaders: Vec<i32>,
-    /// The number of replicas of the partition that has the fewest.
+    /// The smallest number of replicas that any partition has.
     pub replication_factor: i16,
     /// Address (host:port) of each broker, by id.
     pub brokers: BTreeMap<i32, String>,
@@ -64,8 +64,9 @@ impl Topics {
         u32::try_from(index).ok().filter(|index| *index < each).map(|index| topic * each + index)
     }
 
-    /// Groups consecutive partitions under their topic's name, as Kafka's requests list them. `entry` builds a
-    /// partition's entry from its index in the topic and its value.
+    /// Arranges per-partition values by topic, as Kafka's requests list them. `partitions` has pairs of a partition's
+    /// number across all topics and its value, with each topic's partitions adjacent. `entry` builds a partition's
+    /// entry from its index in the topic and its value.
     pub(crate) fn group_by_topic<T, Entry>(
         &self,
         partitions: impl Iterator<Item = (u32, T)>,

@@ -58,7 +58,7 @@ impl std::iter::Sum for Traffic {
 
 /// How fast the records of `--backlog` were read while the producers kept sending.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Backlog {
+pub(crate) struct BacklogFigures {
     pub records: u64,
     /// The number of the backlog's records that were read. It is less than `records` if the run ended first.
     pub records_read: u64,

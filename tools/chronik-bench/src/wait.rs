@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use crate::interrupt;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Repeats `attempt` until it returns a value or an error. Fails with the message `timeout_message` after a minute.
 /// Ctrl-C ends the wait with an error too.
@@ -19,6 +19,6 @@ pub(crate) fn until<T>(timeout_message: &str, mut attempt: impl FnMut() -> Resul
         }
         interrupt::check()?;
         ensure!(Instant::now() < deadline, "{timeout_message}");
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_PAUSE);
     }
 }

@@ -14,11 +14,11 @@ use crate::client::consumer::{self, Consumer, ReceivedRecord, STALL_MAX};
 use crate::client::librdkafka::Reader;
 use crate::interrupt;
 use crate::payload::Identity;
-use crate::topic::{self, At};
+use crate::topic::{self, OffsetKind};
 
 /// Reads the records back and compares them with the acknowledgements in `ledger`.
 pub(crate) fn audit(plan: &Arc<Plan>, ledger: Ledger, start_offsets: &[i64]) -> Result<Audit> {
-    let end_offsets = topic::offsets(&plan.options, &plan.topics, At::End)?;
+    let end_offsets = topic::offsets(&plan.options, &plan.topics, OffsetKind::End)?;
     let mut auditor = Auditor::new(ledger, start_offsets);
     // The audit always reads with librdkafka, whatever `--client` is, because librdkafka shares no code with Chronik.
     let mut reader = Reader::connect(plan, consumer::assign_round_robin(start_offsets, &end_offsets, 1).remove(0))?;
@@ -27,7 +27,7 @@ pub(crate) fn audit(plan: &Arc<Plan>, ledger: Ledger, start_offsets: &[i64]) -> 
         interrupt::check()?;
         let polled = reader.poll(&mut |record| {
             last_record_at = Instant::now();
-            auditor.observe(&observed(plan, &record));
+            auditor.observe(&observation_of(plan, &record));
         });
         if let Err(error) = polled {
             eprintln!("chronik-bench: audit: {error}");
@@ -37,7 +37,7 @@ pub(crate) fn audit(plan: &Arc<Plan>, ledger: Ledger, start_offsets: &[i64]) -> 
     Ok(auditor.finish(&end_offsets))
 }
 
-fn observed(plan: &Plan, record: &ReceivedRecord<'_>) -> Observed {
+fn observation_of(plan: &Plan, record: &ReceivedRecord<'_>) -> Observed {
     let identity = Identity::read(record.value).filter(|identity| identity.run == plan.run);
     Observed {
         partition: record.partition,

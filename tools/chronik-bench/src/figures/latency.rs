@@ -10,8 +10,8 @@ use hdrhistogram::Histogram;
 use hdrhistogram::serialization::{self, Serializer as _, V2DeflateSerializer};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
-const NS_MIN: u64 = 1_000;
-const NS_MAX: u64 = 3_600_000_000_000;
+const LATENCY_NS_MIN: u64 = 1_000;
+const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 const CURVE_POINTS_PER_NINE: f64 = 20.0;
 
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Latency(Histogram<u64>);
 
 impl Default for Latency {
     fn default() -> Self {
-        Self::with_digits(3)
+        Self::with_significant_digits(3)
     }
 }
 
@@ -40,24 +40,25 @@ impl<'de> Deserialize<'de> for Latency {
 impl Latency {
     /// Creates a histogram with two significant digits, which takes an eighth of the memory.
     pub(crate) fn coarse() -> Self {
-        Self::with_digits(2)
+        Self::with_significant_digits(2)
     }
 
-    fn with_digits(digits: u8) -> Self {
-        let mut histogram = Histogram::new_with_bounds(NS_MIN, 2 * NS_MIN, digits).expect("the bounds are valid");
+    fn with_significant_digits(digits: u8) -> Self {
+        let mut histogram =
+            Histogram::new_with_bounds(LATENCY_NS_MIN, 2 * LATENCY_NS_MIN, digits).expect("the bounds are valid");
         histogram.auto(true);
         Self(histogram)
     }
 
-    fn decode(text: &str) -> Option<Self> {
-        let bytes = BASE64_STANDARD.decode(text).ok()?;
+    fn decode(base64: &str) -> Option<Self> {
+        let bytes = BASE64_STANDARD.decode(base64).ok()?;
         let mut histogram: Histogram<u64> = serialization::Deserializer::new().deserialize(&mut &bytes[..]).ok()?;
         histogram.auto(true);
-        (histogram.lowest_equivalent(histogram.max()) <= NS_MAX).then_some(Self(histogram))
+        (histogram.lowest_equivalent(histogram.max()) <= LATENCY_NS_MAX).then_some(Self(histogram))
     }
 
     pub(crate) fn record(&mut self, duration_ns: u64, records: u64) {
-        self.0.record_n(duration_ns.min(NS_MAX), records).expect("the histogram grows");
+        self.0.record_n(duration_ns.min(LATENCY_NS_MAX), records).expect("the histogram grows");
     }
 
     pub(crate) fn add(&mut self, other: &Self) {

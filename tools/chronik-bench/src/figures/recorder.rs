@@ -223,7 +223,7 @@ mod tests {
         let figures = Figures::new(&one, 2.0);
         assert_eq!((figures.failed, figures.errors["NotLeaderOrFollower"]), (4, 3));
         assert!(!figures.is_clean());
-        let received = Figures::default().with_acks(figures);
+        let received = Figures::default().with_producer_figures(figures);
         assert_eq!(received.timeline.intervals.iter().map(|interval| interval.failed).sum::<u64>(), 4);
         assert!(!Figures::new(&Recorder::new(WINDOW), 2.0).is_clean(), "nothing measured is not clean");
     }

@@ -58,8 +58,8 @@ impl Timeline {
     }
 
     /// Returns each interval with its time range, in seconds since the start of the run.
-    pub(crate) fn spans(&self) -> impl Iterator<Item = (Range<f64>, &Interval)> {
-        self.intervals.iter().enumerate().map(|(index, interval)| (self.span(index), interval))
+    pub(crate) fn timed_intervals(&self) -> impl Iterator<Item = (Range<f64>, &Interval)> {
+        self.intervals.iter().enumerate().map(|(index, interval)| (self.interval_range_s(index), interval))
     }
 
     /// Adds a sample that covers the time range `seconds`. Its rates are split among the intervals that the range
@@ -73,7 +73,7 @@ impl Timeline {
             self.intervals.resize_with(last + 1, Interval::default);
         }
         for index in (seconds.start / self.interval_s) as usize..=last {
-            let span = self.span(index);
+            let span = self.interval_range_s(index);
             let share = (span.end.min(seconds.end) - span.start.max(seconds.start)) / self.interval_s;
             self.intervals[index].msgs_per_s += sample.msgs_per_s * share;
             self.intervals[index].mb_per_s += sample.mb_per_s * share;
@@ -86,13 +86,13 @@ impl Timeline {
         }
     }
 
-    /// Adds a timeline that began `later_s` after this one.
-    pub(crate) fn add(&mut self, other: &Self, later_s: f64) {
+    /// Adds a timeline that began `start_delay_s` after this one.
+    pub(crate) fn add(&mut self, other: &Self, start_delay_s: f64) {
         if other.interval_s > self.interval_s {
             self.lengthen_intervals(other.interval_s);
         }
-        for (span, interval) in other.spans() {
-            self.record(span.start + later_s..span.end + later_s, interval);
+        for (span, interval) in other.timed_intervals() {
+            self.record(span.start + start_delay_s..span.end + start_delay_s, interval);
         }
     }
 
@@ -100,7 +100,7 @@ impl Timeline {
         self.record(at_s..at_s, &Interval { failed, ..Interval::default() });
     }
 
-    fn span(&self, index: usize) -> Range<f64> {
+    fn interval_range_s(&self, index: usize) -> Range<f64> {
         index as f64 * self.interval_s..(index + 1) as f64 * self.interval_s
     }
 

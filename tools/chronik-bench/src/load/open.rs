@@ -10,9 +10,9 @@ use super::{Step, Window};
 
 /// How long after the window closes an overdue record may still be sent. Any records left then count as unsent.
 const LATE_NS_MAX: u64 = 1_000_000_000;
-/// Unsent records are counted in groups with one due time each, because there may be billions of them. A group is this
-/// fraction of the records that remain.
-const UNSENT_GROUP_FRACTION: f64 = 1e-4;
+/// The records that were never sent are reported in chunks, not one by one, because there may be billions of them. All
+/// records of a chunk get the same due time. Each chunk holds this fraction of the unsent records that remain.
+const UNSENT_CHUNK_FRACTION: f64 = 1e-4;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Open {
@@ -68,7 +68,7 @@ impl Open {
             }
             let edge_ns = if due_ns < window.from_ns { window.from_ns } else { window.until_ns };
             let records_to_edge = (edge_ns - due_ns) as f64 / 1e9 * self.records_per_s;
-            let count = (records_to_edge * UNSENT_GROUP_FRACTION).max(1.0) as u64;
+            let count = (records_to_edge * UNSENT_CHUNK_FRACTION).max(1.0) as u64;
             self.sent += count;
             Some((due_ns, count))
         })

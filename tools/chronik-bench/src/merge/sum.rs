@@ -8,7 +8,7 @@ use crate::audit::Audit;
 use crate::bottleneck::Verdict;
 use crate::figures::{Figures, Timeline};
 use crate::sweep::FinishedRun;
-use crate::traffic::Backlog;
+use crate::traffic::BacklogFigures;
 
 const GENERATORS_LABEL: &str = "load generators (the settings are those of each)";
 
@@ -17,13 +17,14 @@ pub(super) fn sum(parts: &[GeneratorRun]) -> FinishedRun {
     for GeneratorRun { run, .. } in &parts[1..] {
         add_figures(&mut sum.figures, &run.figures);
         sum.offered_per_s = sum.offered_per_s.zip(run.offered_per_s).map(|(one, other)| one + other);
-        sum.setup.retain(|setting| run.setup.contains(setting) && !setting.ends_with(GENERATORS_LABEL));
+        sum.setting_labels
+            .retain(|setting| run.setting_labels.contains(setting) && !setting.ends_with(GENERATORS_LABEL));
         sum.generators.extend_from_slice(&run.generators);
         sum.merge_warnings.extend_from_slice(&run.merge_warnings);
     }
-    sum.setup.insert(0, format!("{} {GENERATORS_LABEL}", sum.generators.len()));
-    sum.figures.timeline = timeline(parts);
-    sum.figures.bottleneck = verdict(parts);
+    sum.setting_labels.insert(0, format!("{} {GENERATORS_LABEL}", sum.generators.len()));
+    sum.figures.timeline = sum_timelines(parts);
+    sum.figures.bottleneck = merge_verdicts(parts);
     FinishedRun { figures: sum.figures.with_percentiles(), ..sum }
 }
 
@@ -54,7 +55,7 @@ fn add_figures(sum: &mut Figures, other: &Figures) {
     }
 }
 
-fn add_backlog(sum: &mut Backlog, other: &Backlog) {
+fn add_backlog(sum: &mut BacklogFigures, other: &BacklogFigures) {
     let mb = sum.mb_per_s * sum.elapsed_s + other.mb_per_s * other.elapsed_s;
     sum.records += other.records;
     sum.records_read += other.records_read;
@@ -82,23 +83,24 @@ fn add_audit(sum: &mut Audit, other: &Audit) {
 
 /// Adds up the timelines of the runs. The sum starts when the first load generator started, and its warm-up ends when
 /// the last one began to measure.
-fn timeline(parts: &[GeneratorRun]) -> Timeline {
+fn sum_timelines(parts: &[GeneratorRun]) -> Timeline {
     let timelines = || parts.iter().map(|part| &part.run.figures.timeline);
     let start_unix_ms = timelines().map(|timeline| timeline.start_unix_ms).min().unwrap_or(0);
     let mut sum = Timeline { start_unix_ms, ..Timeline::default() };
     for timeline in timelines() {
-        let later_s = timeline.start_unix_ms.abs_diff(start_unix_ms) as f64 / 1e3;
-        sum.warm_up_s = sum.warm_up_s.max(later_s + timeline.warm_up_s);
-        sum.add(timeline, later_s);
+        let start_delay_s = timeline.start_unix_ms.abs_diff(start_unix_ms) as f64 / 1e3;
+        sum.warm_up_s = sum.warm_up_s.max(start_delay_s + timeline.warm_up_s);
+        sum.add(timeline, start_delay_s);
     }
     sum
 }
 
-fn verdict(parts: &[GeneratorRun]) -> Option<Verdict> {
+fn merge_verdicts(parts: &[GeneratorRun]) -> Option<Verdict> {
     let verdicts = || parts.iter().filter_map(|part| Some((part.file, part.run.figures.bottleneck.as_ref()?)));
     let (_, first) = verdicts().next()?;
-    // The headlines must be equal, not just the causes: the same cause may concern another broker, and a kept rate and
-    // a fault both have no cause.
+    // The load generators agree only if their verdicts have the same headline. Comparing `cause` is not enough: two
+    // verdicts may name the same cause on different brokers, and `cause` is `None` both for a run that reached its rate
+    // and for one that had faults.
     let is_agreed = verdicts().filter(|(_, verdict)| verdict.headline == first.headline).count() == parts.len();
     let mut sum = match is_agreed {
         true => Verdict { cause: first.cause, headline: first.headline.clone(), ..Verdict::default() },

@@ -87,6 +87,6 @@ fn a_file_of_another_kind_is_refused() {
         (r#"{"tool":"chronik-bench","max_p99_ms":5}"#, "each search"),
     ] {
         std::fs::write(&file, text).unwrap();
-        assert!(read(file.path().to_str().unwrap()).unwrap_err().to_string().contains(reason), "{text}");
+        assert!(read_runs(file.path().to_str().unwrap()).unwrap_err().to_string().contains(reason), "{text}");
     }
 }

@@ -19,7 +19,7 @@ const CONSUMERS_MAX: u64 = 4000;
 pub(super) struct IneffectiveFlag {
     pub flag: String,
     /// What the flag needs in order to have an effect, in the words of the error message.
-    needs: &'static str,
+    requirement: &'static str,
 }
 
 impl Options {
@@ -27,9 +27,9 @@ impl Options {
     pub(crate) fn check(&self) -> Result<()> {
         target::check(&self.targets)?;
         self.check_mode()?;
-        self.check_login()?;
-        if let Some(IneffectiveFlag { flag, needs }) = self.ineffective_flags().first() {
-            bail!("--{flag} would have no effect: it needs {needs}");
+        self.check_kerberos_support()?;
+        if let Some(IneffectiveFlag { flag, requirement }) = self.ineffective_flags().first() {
+            bail!("--{flag} would have no effect: it needs {requirement}");
         }
         self.check_load()?;
         self.check_topics()?;
@@ -43,7 +43,7 @@ impl Options {
         macro_rules! only_if {
             ($applies:expr, $needs:literal: $($field:ident),+) => {$(
                 if self.$field != defaults.$field && !$applies {
-                    unused.push(IneffectiveFlag { flag: stringify!($field).replace('_', "-"), needs: $needs });
+                    unused.push(IneffectiveFlag { flag: stringify!($field).replace('_', "-"), requirement: $needs });
                 }
             )+};
         }
@@ -51,7 +51,8 @@ impl Options {
         let moves_records = self.produces() || self.mode == Mode::Consume;
         only_if!(self.produces(), "a mode that produces":
             rate, producers, audit, backlog, connections, batch_records, partitions_per_request, probe);
-        // In `--sweep mode=produce,consume`, these flags shape the records that the second step reads.
+        // With `--sweep mode=produce,consume`, the producers' flags are accepted in the consume run too, because they
+        // shape the records that the produce run writes for it.
         let reads_earlier_step = self.mode == Mode::Consume && self.is_swept("mode");
         only_if!(self.produces() || reads_earlier_step, "a mode that produces":
             compressibility, payload_file, keys, partitioner, acks, linger_ms, batch_bytes, compression, idempotence,
@@ -62,8 +63,8 @@ impl Options {
         only_if!(!is_raw, "another client than raw, which encodes its batches once (see --batch-records)":
             producers, topics, keys, partitioner, linger_ms, batch_bytes, compression, idempotence);
         only_if!(self.client == ClientKind::Librdkafka, "--client librdkafka": property);
-        // `--duration` is accepted beside `--records`, because scripts override the one with the other. Only a sweep of
-        // it is refused.
+        // `--duration` has no effect in a run with `--records`, but it is accepted, because scripts override a
+        // command's `--duration` by adding `--records`. Only `--sweep duration` together with `--records` is refused.
         only_if!(self.records.is_none() || !self.is_swept("duration"), "a run without --records": duration);
         only_if!(self.keys.is_some(), "--keys": key_skew);
         only_if!(self.keys.is_none(), "records without --keys": partitioner);
@@ -91,7 +92,7 @@ impl Options {
         Ok(())
     }
 
-    fn check_login(&self) -> Result<()> {
+    fn check_kerberos_support(&self) -> Result<()> {
         if matches!(self.login().credentials(), Some(kafka_client::Credentials::Kerberos(_))) {
             let why = "the built-in librdkafka cannot log in with Kerberos";
             ensure!(self.client != ClientKind::Librdkafka, "{why}: give --client java-like, or raw to only produce");

@@ -14,19 +14,19 @@ use super::help::SUMMARY;
 use super::workload::Workload;
 use super::{Mode, Options, Pair, Rate, properties};
 
-const SERVER_DEFAULT: &str = "localhost:9092";
+const BOOTSTRAP_SERVER_DEFAULT: &str = "localhost:9092";
 /// The flags that change how a topic is created. A sweep over one of them needs a new topic for each step.
-const TOPIC_FLAGS: [&str; 3] = ["partitions", "replication-factor", "topic-config"];
+const TOPIC_CREATION_FLAGS: [&str; 3] = ["partitions", "replication-factor", "topic-config"];
 
 impl Options {
     /// Parses a whole command line, with the program's name. A later flag overrides an earlier one.
     pub(crate) fn from_arguments(arguments: &[String]) -> Result<Self> {
-        let typed = Arguments::parse(arguments)?;
+        let typed = ParsedCommandLine::parse(arguments)?;
         let mut options = match &typed.options.workload {
             Some(name) => typed.applied_over_workload(Workload::read(name)?)?,
             None => typed.options,
         };
-        let sweeps_topic_setting = TOPIC_FLAGS.iter().any(|flag| options.is_swept(flag));
+        let sweeps_topic_setting = TOPIC_CREATION_FLAGS.iter().any(|flag| options.is_swept(flag));
         options.temporary_topic |= sweeps_topic_setting && !options.delete_topic;
         options.temporary_topic &= options.mode != Mode::Consume;
         Ok(options)
@@ -42,7 +42,7 @@ impl Options {
         self.bootstrap_servers = self.servers_alias.take().unwrap_or(self.bootstrap_servers);
         if self.bootstrap_servers.is_empty() && self.targets.is_empty() {
             let in_file = self.login().bootstrap_servers().join(",");
-            self.bootstrap_servers = if in_file.is_empty() { SERVER_DEFAULT.to_owned() } else { in_file };
+            self.bootstrap_servers = if in_file.is_empty() { BOOTSTRAP_SERVER_DEFAULT.to_owned() } else { in_file };
         }
         if let Some(file) = &self.payload_file {
             self.message_size = file.sizes(self.carries_identity());
@@ -55,15 +55,16 @@ impl Options {
 }
 
 /// A parsed command line, before the settings of its `--workload` are applied.
-pub(super) struct Arguments {
-    /// The arguments, followed by the flags that the `--property` settings stand for.
+pub(super) struct ParsedCommandLine {
+    /// The command-line arguments. For each `--property` that is an alias of a flag, such as `linger.ms`, the
+    /// equivalent flag is appended.
     words: Vec<String>,
-    /// The flags that are given, without dashes.
-    flags: BTreeSet<String>,
+    /// The names of the flags that the command line sets, without dashes.
+    given_flags: BTreeSet<String>,
     pub options: Options,
 }
 
-impl Arguments {
+impl ParsedCommandLine {
     pub(super) fn parse(words: &[String]) -> Result<Self> {
         let mut command = Options::command();
         if words.iter().any(|word| word == "-h") {
@@ -71,11 +72,12 @@ impl Arguments {
         }
         let matches = command.try_get_matches_from_mut(words)?;
         let is_given = |flag: &&Arg| matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine);
-        let flags = command.get_arguments().filter(is_given).filter_map(Arg::get_long).map(str::to_owned).collect();
+        let given_flags =
+            command.get_arguments().filter(is_given).filter_map(Arg::get_long).map(str::to_owned).collect();
         let options = Options::from_arg_matches(&matches)?.with_derived_values();
-        let mut arguments = Self { words: words.to_vec(), flags, options };
+        let mut arguments = Self { words: words.to_vec(), given_flags, options };
         arguments.refuse_second_topic()?;
-        arguments.options.property.clone().iter().try_for_each(|property| arguments.apply(property))?;
+        arguments.options.property.clone().iter().try_for_each(|property| arguments.apply_property(property))?;
         Ok(arguments)
     }
 
@@ -90,24 +92,24 @@ impl Arguments {
         Ok(())
     }
 
-    /// Sets the flag that a property stands for, if there is one.
-    fn apply(&mut self, property: &Pair) -> Result<()> {
-        let Some((flag, word)) = properties::as_flag(property) else { return Ok(()) };
+    /// If the librdkafka property is an alias of a flag, as `linger.ms` is of `--linger-ms`, sets that flag.
+    fn apply_property(&mut self, property: &Pair) -> Result<()> {
+        let Some((flag, word)) = properties::equivalent_flag(property) else { return Ok(()) };
         self.words.push(word);
         let options = Options::try_parse_from(&self.words)?.with_derived_values();
         let is_same = serde_json::to_value(&options)? == serde_json::to_value(&self.options)?;
-        let is_new = self.flags.insert(flag.to_owned());
+        let is_new = self.given_flags.insert(flag.to_owned());
         ensure!(is_new || is_same, "--property {} contradicts --{flag}: give one of them", property.name);
         self.options = options;
         Ok(())
     }
 
     /// Returns the options of the workload, overridden by this command line. Settings of the workload that the flags
-    /// contradict or make ineffective are dropped, and listed in `Options::left_out`.
+    /// contradict or make ineffective are dropped, and listed in `Options::dropped_workload_settings`.
     fn applied_over_workload(&self, workload: Workload) -> Result<Options> {
         let mut settings = workload.into_settings()?;
-        let names_topic = self.flags.contains("topic") || settings.iter().any(|it| it.flag == "topic");
-        let mut left_out = Vec::from_iter(settings.extract_if(.., |it| self.contradicts(&it.flag)));
+        let names_topic = self.given_flags.contains("topic") || settings.iter().any(|it| it.flag == "topic");
+        let mut left_out = Vec::from_iter(settings.extract_if(.., |it| self.contradicts_workload_flag(&it.flag)));
         loop {
             let mut words = self.words.clone();
             words.splice(1..1, settings.iter().map(|it| it.argument.clone()));
@@ -116,21 +118,21 @@ impl Arguments {
             let count_before = left_out.len();
             left_out.extend(settings.extract_if(.., |it| unused.iter().any(|unused| unused.flag == it.flag)));
             if left_out.len() == count_before {
-                let left_out = left_out.into_iter().map(|it| it.flag).collect();
-                return Ok(Options { left_out, temporary_topic: !names_topic, ..options });
+                let dropped_workload_settings = left_out.into_iter().map(|it| it.flag).collect();
+                return Ok(Options { dropped_workload_settings, temporary_topic: !names_topic, ..options });
             }
         }
     }
 
     /// Whether a flag on the command line conflicts with the workload's setting `flag`.
-    fn contradicts(&self, flag: &str) -> bool {
+    fn contradicts_workload_flag(&self, flag: &str) -> bool {
         let command = Options::command();
         let forbids = |one: &str, other: &str| {
             let one = command.get_arguments().filter(|it| it.get_long() == Some(one));
             one.flat_map(|it| command.get_arg_conflicts_with(it)).any(|it| it.get_long() == Some(other))
         };
-        let is_overridden_by_duration = flag == "records" && self.flags.contains("duration");
-        is_overridden_by_duration || self.flags.iter().any(|given| forbids(given, flag) || forbids(flag, given))
+        let is_overridden_by_duration = flag == "records" && self.given_flags.contains("duration");
+        is_overridden_by_duration || self.given_flags.iter().any(|given| forbids(given, flag) || forbids(flag, given))
     }
 }
 

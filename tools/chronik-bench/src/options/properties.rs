@@ -63,8 +63,9 @@ pub(super) fn is_security_sensitive(name: &str) -> bool {
     name.split('.').any(|word| ["plugin", "security", "ssl", "sasl", "https"].contains(&word))
 }
 
-/// The flag that a property stands for, and the argument that sets it.
-pub(super) fn as_flag(property: &Pair) -> Option<(&'static str, String)> {
+/// If the librdkafka property is an alias of a flag, returns the flag's name and the whole argument, such as
+/// `--linger-ms=5ms` for `linger.ms=5`.
+pub(super) fn equivalent_flag(property: &Pair) -> Option<(&'static str, String)> {
     let PropertyRole::Flag(flag) = role(&property.name) else { return None };
     let unit = if property.name.ends_with(".ms") { "ms" } else { "" };
     let value = match (flag, property.value.to_lowercase()) {

@@ -10,7 +10,7 @@ use clap::{ArgAction, ArgGroup, ArgMatches, Args, Command, CommandFactory, value
 use super::{Options, Sweep};
 
 /// The most `--sweep` flags. A chart can show two: one on its horizontal axis, and one as a line for each value.
-const SWEEPS_MAX: usize = 2;
+const SWEPT_FLAGS_MAX: usize = 2;
 
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("several_runs").args(["sweep", "max_p99", "merge"]).multiple(true)))]
@@ -20,7 +20,7 @@ pub(crate) struct SweepAndOutputFlags {
     pub sweep: Vec<Sweep>,
     /// Search for the highest rate that is reached without failures and with at most this p99, such as 20ms. The search
     /// starts at --rate, or at 10000. Each step takes --duration, whose default is then 10s
-    #[arg(long, value_name = "TIME", value_parser = latency, conflicts_with = "concurrency", help_heading = "Several runs")]
+    #[arg(long, value_name = "TIME", value_parser = parse_p99_limit, conflicts_with = "concurrency", help_heading = "Several runs")]
     pub max_p99: Option<Duration>,
     /// The most steps of one search; it ends sooner when it knows the rate within 5 %
     #[arg(long, value_name = "COUNT", default_value_t = 24, value_parser = value_parser!(u16).range(1..=1000))]
@@ -54,9 +54,9 @@ impl SweepAndOutputFlags {
         self.sweep.is_empty() && self.max_p99.is_none() && self.repeat == 1 && self.html.is_none()
     }
 
-    /// Checks that the flags of `--sweep` can be swept, and swept together.
-    pub(crate) fn check(&self) -> Result<()> {
-        ensure!(self.sweep.len() <= SWEEPS_MAX, "--sweep can be given at most twice");
+    /// Checks that each flag that `--sweep` names exists and can be varied, and that the swept flags can be combined.
+    pub(crate) fn check_sweeps(&self) -> Result<()> {
+        ensure!(self.sweep.len() <= SWEPT_FLAGS_MAX, "--sweep can be given at most twice");
         let all = Options::command();
         let own = Self::augment_args(Command::new("study"));
         for (index, Sweep { flag, .. }) in self.sweep.iter().enumerate() {
@@ -74,7 +74,7 @@ impl SweepAndOutputFlags {
     }
 
     /// Refuses the flags that `--merge` would ignore.
-    pub(crate) fn check_merge(matches: &ArgMatches) -> Result<()> {
+    pub(crate) fn check_merge_flags(matches: &ArgMatches) -> Result<()> {
         for known in Options::command().get_arguments() {
             let flag = known.get_long().unwrap_or_default();
             let is_given = matches.value_source(known.get_id().as_str()) == Some(ValueSource::CommandLine);
@@ -87,7 +87,7 @@ impl SweepAndOutputFlags {
 
 /// Parses the value of `--max-p99`. A unit is required, because a bare number means seconds in other flags, while a p99
 /// is usually meant in milliseconds.
-fn latency(text: &str) -> Result<Duration, String> {
+fn parse_p99_limit(text: &str) -> Result<Duration, String> {
     let limit = super::values::duration(text)?;
     let is_valid = text.ends_with(char::is_alphabetic) && !limit.is_zero();
     if is_valid { Ok(limit) } else { Err("expected a time above zero with its unit, such as 20ms".to_owned()) }

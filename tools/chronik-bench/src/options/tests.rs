@@ -142,7 +142,7 @@ fn every_workload_of_the_folder_is_built_in_and_valid() {
     let names = Vec::from_iter(files.iter().filter_map(|file| file.strip_suffix(".toml")));
     assert_eq!(names.len(), workload::BUILT_IN.len());
     for name in names {
-        assert!(parse(&format!("--workload {name}")).unwrap().left_out.is_empty(), "{name}");
+        assert!(parse(&format!("--workload {name}")).unwrap().dropped_workload_settings.is_empty(), "{name}");
     }
 }
 
@@ -150,7 +150,7 @@ fn every_workload_of_the_folder_is_built_in_and_valid() {
 fn flags_override_a_workload_and_the_result_names_what_they_left_out() {
     let options = parse("--workload latency --concurrency 5 --mode produce --partitions 3").unwrap();
     assert_eq!((options.rate(), options.groups, options.partitions), (None, None, Some(3)));
-    assert_eq!(options.left_out, ["rate", "commit-interval", "groups"]);
+    assert_eq!(options.dropped_workload_settings, ["rate", "commit-interval", "groups"]);
     assert_eq!(parse("--workload keyed --client librdkafka --property linger.ms=7").unwrap().linger_ms, 7.0);
 }
 

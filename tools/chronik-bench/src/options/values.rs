@@ -167,8 +167,8 @@ impl FromStr for Pair {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-        // A secret under a name that does not hide it is refused, because librdkafka's errors and the reports would
-        // print it.
+        // A value that looks like a secret is refused unless its name is one that reports hide, such as
+        // `sasl.password`. Under any other name, librdkafka's errors and the reports would print the secret.
         if !is_secret(name) && auth::misplaced::has_secret(value) {
             return Err(auth::misplaced::REMEDY.to_owned());
         }

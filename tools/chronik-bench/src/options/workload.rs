@@ -14,7 +14,7 @@ use clap::error::ContextKind;
 use clap::{Arg, Args, Command, CommandFactory};
 use toml::{Spanned, Value};
 
-use super::parse::Arguments;
+use super::parse::ParsedCommandLine;
 use super::{Options, Pair, SweepAndOutputFlags, properties};
 
 macro_rules! from_benches {
@@ -39,13 +39,13 @@ pub(super) const BUILT_IN: &[(&str, &str)] = from_benches![
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Flags that a workload file must not set. The flags for sweeps and output, and those that choose a cluster, are
 /// refused too.
-const NOT_IN_FILES: [&str; 4] = ["workload", "print-workload", "delete-topic", "quiet"];
+const FORBIDDEN_FLAGS: [&str; 4] = ["workload", "print-workload", "delete-topic", "quiet"];
 
-/// The text of each workload file that was read, by path. All steps of a sweep then use the same text, even if it came
-/// from a pipe.
+/// A cache of the workload files that were read, by path. A sweep parses the command line again for each run, and a
+/// workload that comes from a pipe can be read only once.
 static TEXTS_BY_PATH: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
 
-pub(super) fn help() -> String {
+pub(super) fn help_text() -> String {
     let lines = BUILT_IN.iter().map(|(name, text)| {
         let description = text.lines().next().unwrap_or_default().trim_start_matches("# ");
         format!("\n- {name}: {description}")
@@ -53,7 +53,7 @@ pub(super) fn help() -> String {
     format!("A built-in workload, or a TOML file whose keys are flags. Flags override it\n{}", String::from_iter(lines))
 }
 
-pub(super) fn built_in(name: &str) -> Result<&'static str, String> {
+pub(super) fn built_in_toml(name: &str) -> Result<&'static str, String> {
     let text = BUILT_IN.iter().find(|(known, _)| *known == name).map(|(_, text)| *text);
     let names = Vec::from_iter(BUILT_IN.iter().map(|(name, _)| *name));
     text.ok_or_else(|| format!("the built-in workloads are {}", names.join(", ")))
@@ -70,12 +70,12 @@ pub(super) struct WorkloadSetting {
     pub flag: String,
     /// The whole argument, such as `--partitions=24`.
     pub argument: String,
-    line: usize,
+    line_number: usize,
 }
 
 impl Workload {
     pub(super) fn read(name: &str) -> Result<Self> {
-        let text = match built_in(name) {
+        let text = match built_in_toml(name) {
             Ok(text) => text.to_owned(),
             Err(known) => read_file(name).map_err(|error| anyhow!("cannot read workload {name}: {error}; {known}"))?,
         };
@@ -85,7 +85,7 @@ impl Workload {
     /// Parses the workload. Fails with a line number if a setting is invalid, or the settings cannot be combined.
     pub(super) fn into_settings(self) -> Result<Vec<WorkloadSetting>> {
         let table: BTreeMap<Spanned<String>, Value> = toml::from_str(&self.text).map_err(|error| {
-            let line = self.line_at(error.span().map_or(0, |span| span.start));
+            let line = self.line_number_at(error.span().map_or(0, |span| span.start));
             self.error_at(
                 line,
                 format!("{}; a line looks like `partitions = 24` or `rate = \"10MB/s\"`", error.message()),
@@ -94,27 +94,31 @@ impl Workload {
         ensure!(!table.is_empty(), "workload {} has no settings; --print-workload keyed shows an example", self.name);
         let mut settings: Vec<WorkloadSetting> = Vec::new();
         for (key, value) in &table {
-            let line = self.line_at(key.span().start);
+            let line = self.line_number_at(key.span().start);
             let flag = key.get_ref().to_lowercase().replace('_', "-");
-            let arguments = self.arguments(&flag, value).map_err(|error| self.error_at(line, error.to_string()))?;
+            let arguments =
+                self.arguments_for_key(&flag, value).map_err(|error| self.error_at(line, error.to_string()))?;
             for argument in arguments {
-                let setting = self.setting(&flag, argument, line)?;
+                let setting = self.checked_setting(&flag, argument, line)?;
                 let is_list = ["property", "topic-config"].contains(&&*setting.flag);
                 if let Some(other) = settings.iter().find(|it| it.flag == setting.flag && !is_list) {
-                    return Err(self.error_at(setting.line, format!("line {} sets {} too", other.line, other.flag)));
+                    return Err(self
+                        .error_at(setting.line_number, format!("line {} sets {} too", other.line_number, other.flag)));
                 }
                 settings.push(setting);
             }
         }
-        parse(settings.iter().map(|it| &it.argument)).and_then(|options| options.check()).map_err(|error| {
-            let error = error.to_string();
-            self.error_at(line_of_first_flag_in(&error, &settings), error)
-        })?;
+        parse_arguments(settings.iter().map(|it| &it.argument)).and_then(|options| options.check()).map_err(
+            |error| {
+                let error = error.to_string();
+                self.error_at(line_number_for_error(&error, &settings), error)
+            },
+        )?;
         Ok(settings)
     }
 
     /// Returns the command-line arguments that one key of the workload file stands for.
-    fn arguments(&self, flag: &str, value: &Value) -> Result<Vec<String>> {
+    fn arguments_for_key(&self, flag: &str, value: &Value) -> Result<Vec<String>> {
         let command = Options::command();
         let is_it = |known: &&Arg| known.get_long() == Some(flag);
         let Some(known) = command.get_arguments().find(is_it) else {
@@ -123,43 +127,46 @@ impl Workload {
             bail!("there is no setting {flag:?}; the keys are the flags of --help{}", similar.unwrap_or_default());
         };
         let is_of_study = SweepAndOutputFlags::augment_args(Command::new("")).get_arguments().any(|it| is_it(&it));
-        let is_load = known.get_help_heading().is_some() && !is_of_study && !NOT_IN_FILES.contains(&flag);
+        let is_load = known.get_help_heading().is_some() && !is_of_study && !FORBIDDEN_FLAGS.contains(&flag);
         ensure!(is_load, "{flag} is no part of a load: give --{flag} on the command line");
         let values = match (flag, value) {
-            ("topic-config" | "property", Value::Table(_)) => pairs("", value)?,
-            ("topic-config" | "property", Value::Array(list)) => list.iter().map(scalar).collect::<Result<_>>()?,
+            ("topic-config" | "property", Value::Table(_)) => flatten_table("", value)?,
+            ("topic-config" | "property", Value::Array(list)) => {
+                list.iter().map(scalar_to_string).collect::<Result<_>>()?
+            }
             ("payload-file", Value::String(path)) => {
                 vec![Path::new(&self.name).with_file_name(path).display().to_string()]
             }
             _ if !known.get_action().takes_values() => {
-                let is_on: bool = scalar(value)?.parse().ok().context("give true or false")?;
+                let is_on: bool = scalar_to_string(value)?.parse().ok().context("give true or false")?;
                 return Ok(Vec::from_iter(is_on.then(|| format!("--{flag}"))));
             }
-            _ => vec![scalar(value)?],
+            _ => vec![scalar_to_string(value)?],
         };
         Ok(values.iter().map(|value| format!("--{flag}={value}")).collect())
     }
 
-    /// Checks one argument by parsing it alone. `line` is the line of its key in the workload file, or of its table's
-    /// header.
-    fn setting(&self, flag: &str, argument: String, line: usize) -> Result<WorkloadSetting> {
+    /// Validates one command-line argument that the workload file stands for, by parsing it alone, and returns it as a
+    /// setting. `line` is the line number of its key in the file, or of the header of the TOML table that contains it.
+    fn checked_setting(&self, flag: &str, argument: String, line: usize) -> Result<WorkloadSetting> {
         let name_in_table = argument.split_once('=').and_then(|(_, pair)| Some(pair.split_once('=')?.0));
         let is_entry = |text: &str, name| text.trim_start_matches([' ', '\t', '"', '\'']).starts_with(name);
         let further = name_in_table.and_then(|name| self.text.lines().skip(line - 1).position(|it| is_entry(it, name)));
         let line = line + further.unwrap_or(0);
-        let options = parse([&argument]).map_err(|error| self.error_at(line, format!("{flag}: {error}")))?;
+        let options = parse_arguments([&argument]).map_err(|error| self.error_at(line, format!("{flag}: {error}")))?;
         if let Some(Pair { name, .. }) =
             options.property.first().filter(|it| properties::is_security_sensitive(&it.name))
         {
             let reason = format!("{name} is no part of a load: give it with --property on the command line");
             return Err(self.error_at(line, reason));
         }
-        let (flag, argument) = options.property.first().and_then(properties::as_flag).unwrap_or((flag, argument));
-        Ok(WorkloadSetting { flag: flag.to_owned(), argument, line })
+        let (flag, argument) =
+            options.property.first().and_then(properties::equivalent_flag).unwrap_or((flag, argument));
+        Ok(WorkloadSetting { flag: flag.to_owned(), argument, line_number: line })
     }
 
-    fn line_at(&self, position: usize) -> usize {
-        1 + self.text.bytes().take(position).filter(|byte| *byte == b'\n').count()
+    fn line_number_at(&self, byte_position: usize) -> usize {
+        1 + self.text.bytes().take(byte_position).filter(|byte| *byte == b'\n').count()
     }
 
     fn error_at(&self, line: usize, what: String) -> anyhow::Error {
@@ -181,9 +188,9 @@ fn read_file(path: &str) -> Result<String> {
 
 /// Parses a workload's arguments. An error is cut down to its reason, because the usage text of the command line does
 /// not help with a file.
-fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Result<Options> {
+fn parse_arguments<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Result<Options> {
     let words = Vec::from_iter(std::iter::once(String::new()).chain(arguments.into_iter().cloned()));
-    Arguments::parse(&words).map(|it| it.options).map_err(|error| {
+    ParsedCommandLine::parse(&words).map(|it| it.options).map_err(|error| {
         let reason = error.downcast_ref::<clap::Error>().and_then(Error::source);
         let text = reason.map_or_else(|| error.to_string(), ToString::to_string);
         let paragraph = text.trim_start_matches("error: ").lines().take_while(|line| !line.is_empty());
@@ -191,27 +198,28 @@ fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Result<Options>
     })
 }
 
-fn line_of_first_flag_in(error: &str, settings: &[WorkloadSetting]) -> usize {
+fn line_number_for_error(error: &str, settings: &[WorkloadSetting]) -> usize {
     let line_of = |mention: &str| {
         let mut words = mention.split([' ', '\'', ',', ':', ';']);
         let flag = words.next()?;
-        // An error about a property names the property after the flag.
+        // An error about a property has the form `--property NAME ...`, so the next word tells which of several
+        // properties is meant.
         let entry = format!("--{flag}={}=", words.next().unwrap_or_default());
         let exact = settings.iter().find(|it| it.argument.starts_with(&entry));
-        Some(exact.or_else(|| settings.iter().find(|it| it.flag == flag))?.line)
+        Some(exact.or_else(|| settings.iter().find(|it| it.flag == flag))?.line_number)
     };
     error.split("--").skip(1).find_map(line_of).unwrap_or(1)
 }
 
 /// Flattens a TOML table into `name=value` strings. TOML reads a name such as `min.insync.replicas` as nested tables,
 /// so the parts are joined again.
-fn pairs(name: &str, value: &Value) -> Result<Vec<String>> {
-    let Value::Table(table) = value else { return Ok(vec![format!("{}={}", &name[1..], scalar(value)?)]) };
-    let nested = table.iter().map(|(key, value)| pairs(&format!("{name}.{key}"), value));
+fn flatten_table(prefix: &str, value: &Value) -> Result<Vec<String>> {
+    let Value::Table(table) = value else { return Ok(vec![format!("{}={}", &prefix[1..], scalar_to_string(value)?)]) };
+    let nested = table.iter().map(|(key, value)| flatten_table(&format!("{prefix}.{key}"), value));
     Ok(nested.collect::<Result<Vec<_>>>()?.concat())
 }
 
-fn scalar(value: &Value) -> Result<String> {
+fn scalar_to_string(value: &Value) -> Result<String> {
     match value {
         Value::String(text) => Ok(text.trim().to_owned()),
         Value::Integer(number) => Ok(number.to_string()),

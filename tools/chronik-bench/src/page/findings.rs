@@ -2,20 +2,20 @@
 
 use std::fmt::Write as _;
 
-use super::{put_grid, tables};
+use super::{put_chart_grid, tables};
 use crate::bottleneck::Verdict;
 use crate::clock;
-use crate::plot::{escaped, over_time};
-use crate::sweep::{SweepResults, grouped, rounded};
+use crate::plot::{escaped, timeline_charts};
+use crate::sweep::{SweepResults, format_figure, group_by_key};
 
 /// The width of a chart over time, chosen so that three fit into a row.
 const TIME_CHART_WIDTH: f64 = 370.0;
-/// Up to this many runs, the page shows the details of every run unfolded. With more, it unfolds only the runs with
-/// failures and those that a search's result quotes.
+/// Up to this many runs, the page shows the details of every run unfolded. With more runs, it unfolds only those with
+/// failures, and those whose figures appear in the result of a `--max-p99` search.
 const UNFOLDED_RUNS_MAX: usize = 4;
 
-pub(super) fn put_answers(html: &mut String, results: &SweepResults) {
-    for answer in &results.answers {
+pub(super) fn put_search_results(html: &mut String, results: &SweepResults) {
+    for answer in &results.search_results {
         let class = if answer.rate.is_some() { "answer" } else { "answer alert" };
         let _ = writeln!(html, "<div class=\"{class}\"><h3>{}</h3>", escaped(&answer.headline()));
         for sentence in answer.details() {
@@ -28,40 +28,50 @@ pub(super) fn put_answers(html: &mut String, results: &SweepResults) {
     }
 }
 
-/// Writes the bottleneck of each target's fastest run. On a page without a search, that run says most about the
-/// target's limit.
+/// Writes the bottleneck of each target cluster's fastest run. This is used when there is no search for the highest
+/// rate, because the fastest run then says most about the cluster's limit.
 pub(super) fn put_bottlenecks(html: &mut String, results: &SweepResults) {
-    for runs in grouped(&results.runs, |run| &run.case.target) {
+    for runs in group_by_key(&results.runs, |run| &run.case.target) {
         let fastest = runs.iter().max_by(|one, other| one.figures.msgs_per_s.total_cmp(&other.figures.msgs_per_s));
         let Some((run, verdict)) = fastest.and_then(|run| Some((run, run.figures.bottleneck.as_ref()?))) else {
             continue;
         };
         let rank = if runs.len() > 1 { ", in the fastest run" } else { "" };
-        let heading =
-            format!("{}: {} {}{rank}", run.case.name_or("Result"), rounded(run.figures.msgs_per_s), run.unit());
+        let heading = format!(
+            "{}: {} {}{rank}",
+            run.case.name_or("Result"),
+            format_figure(run.figures.msgs_per_s),
+            run.rate_unit()
+        );
         let _ =
             writeln!(html, "<div class=\"answer\"><h3>{}</h3>{}</div>", escaped(&heading), escaped(&verdict.headline));
     }
 }
 
-pub(super) fn put_runs(html: &mut String, results: &SweepResults) {
+pub(super) fn put_run_details(html: &mut String, results: &SweepResults) {
     html.push_str(
         "<h2>Each run over time, and its bottleneck</h2>\n<p>A record counts at the time of its answer, so a stall shows \
          as a dip in the throughput and then a peak in the latency.</p>\n",
     );
-    let runs = results.points().concat();
+    let runs = results.runs_by_swept_values().concat();
     for (index, run) in runs.iter().enumerate() {
         let figures = &run.figures;
-        // Of several steps at one rate, the last one has decided whether the rate passed.
+        // A search may run several times at one rate. Only the last of those runs is unfolded, because it has decided
+        // whether the rate passed.
         let is_last = runs.get(index + 1).is_none_or(|next| next.case != run.case);
-        let is_quoted = is_last && results.answers.iter().any(|answer| answer.quotes_case(&run.case));
+        let is_quoted = is_last && results.search_results.iter().any(|answer| answer.cites_runs_of(&run.case));
         let open =
             if is_quoted || figures.failed > 0 || results.runs.len() <= UNFOLDED_RUNS_MAX { " open" } else { "" };
         let name = escaped(&run.case.name_or("The run"));
-        let gist = escaped(&format!("{} {}, {}", rounded(figures.msgs_per_s), run.unit(), tables::outcome(run)));
+        let gist = escaped(&format!(
+            "{} {}, {}",
+            format_figure(figures.msgs_per_s),
+            run.rate_unit(),
+            tables::describe_outcome(run)
+        ));
         let started = clock::utc(figures.timeline.start_unix_ms);
         let _ = writeln!(html, "<details{open}><summary title=\"{started}\"><strong>{name}</strong>: {gist}</summary>");
-        put_grid(html, "charts narrow", TIME_CHART_WIDTH, &over_time(run));
+        put_chart_grid(html, "charts narrow", TIME_CHART_WIDTH, &timeline_charts(run));
         if let Some(verdict) = &figures.bottleneck {
             let _ = writeln!(html, "<div>{}</div>", escaped(&verdict.headline));
             put_evidence(html, verdict);

@@ -17,7 +17,7 @@ impl Provenance {
     }
 }
 
-pub(crate) fn this_machine() -> String {
+pub(crate) fn describe_this_machine() -> String {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     machine(cores, &read("/proc/cpuinfo"), &read("/proc/meminfo"), &read("/proc/sys/kernel/osrelease"))

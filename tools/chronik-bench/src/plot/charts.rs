@@ -7,7 +7,7 @@ use super::axis::Axis;
 use super::chart::{Chart, Line, Mark, Point};
 use crate::figures::{Figures, Latency};
 use crate::options::values;
-use crate::sweep::{FinishedRun, Spread, SweepResults, grouped, rounded};
+use crate::sweep::{FinishedRun, Spread, SweepResults, format_figure, group_by_key};
 
 /// The name of a latency percentile, and the function that returns its value in milliseconds.
 type Percentile = (&'static str, fn(&Figures) -> Option<f64>);
@@ -20,50 +20,64 @@ const MAX: Percentile = ("max", |figures| figures.max_ms);
 const LATENCY: &str = "latency, ms";
 
 /// The repeated runs with the same target and swept values, which are drawn as one dot.
-type Repeats<'a> = Vec<&'a FinishedRun>;
+type RepeatedRuns<'a> = Vec<&'a FinishedRun>;
 
 pub(crate) struct Charts<'a> {
     results: &'a SweepResults,
     /// The axis of the first swept flag.
-    swept_axis: Axis,
-    /// The runs of each line of a chart: those of one target with one value of the second swept flag.
-    series: Vec<Vec<Repeats<'a>>>,
+    swept_flag_axis: Axis,
+    /// The runs, grouped first by series and then into repeats. A series is one line of a chart: the runs on one target
+    /// cluster with one value of the second `--sweep` flag.
+    runs_by_series: Vec<Vec<RepeatedRuns<'a>>>,
 }
 
 impl<'a> Charts<'a> {
     pub(crate) fn of(results: &'a SweepResults) -> Self {
-        let flag = results.flags().first().copied().unwrap_or_default();
-        let swept_axis = match results.runs.iter().map(number).collect::<Option<Vec<_>>>() {
+        let flag = results.swept_flags().first().copied().unwrap_or_default();
+        let swept_flag_axis = match results.runs.iter().map(first_swept_number).collect::<Option<Vec<_>>>() {
             Some(numbers) => Axis::fitting(&quantity(flag), &numbers),
             None => {
-                let alike = grouped(&results.runs, |run| swept_value(run));
-                Axis::categories(flag, &Vec::from_iter(alike.iter().map(|runs| swept_value(runs[0]).to_owned())))
+                let alike = group_by_key(&results.runs, |run| first_swept_value(run));
+                Axis::categories(flag, &Vec::from_iter(alike.iter().map(|runs| first_swept_value(runs[0]).to_owned())))
             }
         };
-        Self { results, swept_axis, series: grouped(results.cases(), |runs| runs[0].case.series()) }
+        Self {
+            results,
+            swept_flag_axis,
+            runs_by_series: group_by_key(results.runs_by_case(), |runs| runs[0].case.without_first_swept()),
+        }
     }
 
     /// Returns the chart of throughput against the first swept flag.
     pub(crate) fn throughput(&self) -> Chart {
         // With the same scale on both axes, throughput that is proportional to the flag is a straight line.
-        let y = self.throughput_axis(if self.swept_axis.is_logarithmic { Axis::logarithmic } else { Axis::linear });
-        let lines = self.lines(|run| Some((self.position(run), run.figures.msgs_per_s)), false);
-        Chart { title: "Throughput".to_owned(), x: self.swept_axis.clone(), y, lines, reference_line: None }
+        let y =
+            self.throughput_axis(if self.swept_flag_axis.is_logarithmic { Axis::logarithmic } else { Axis::linear });
+        let lines = self.series_lines(|run| Some((self.x_value(run), run.figures.msgs_per_s)), false);
+        Chart { title: "Throughput".to_owned(), x: self.swept_flag_axis.clone(), y, lines, reference_line: None }
     }
 
     /// Returns the charts of latency against the first swept flag. A single series gets one chart with four
     /// percentiles. Several series get one chart for the p50 and one for the p99.
     pub(crate) fn latency(&self) -> Vec<Chart> {
-        let point = |(_, ms): Percentile| move |run: &FinishedRun| Some((self.position(run), ms(&run.figures)?));
-        let chart =
-            |title, y, lines| Chart { title, x: self.swept_axis.clone(), y, lines, reference_line: self.limit() };
-        if let [series] = &self.series[..] {
+        let point = |(_, ms): Percentile| move |run: &FinishedRun| Some((self.x_value(run), ms(&run.figures)?));
+        let chart = |title, y, lines| Chart {
+            title,
+            x: self.swept_flag_axis.clone(),
+            y,
+            lines,
+            reference_line: self.p99_limit_line(),
+        };
+        if let [series] = &self.runs_by_series[..] {
             let all = [P50, P99, P999, MAX];
-            let lines = all.map(|which| Line { name: which.0.to_owned(), ..self.line(series, point(which), false) });
+            let lines =
+                all.map(|which| Line { name: which.0.to_owned(), ..self.series_line(series, point(which), false) });
             return self.latency_axis(&all).map(|y| chart("Latency".to_owned(), y, lines.into())).into_iter().collect();
         }
         let Some(y) = self.latency_axis(&[P50, P99]) else { return Vec::new() };
-        let of = |which: Percentile| chart(format!("{} latency", which.0), y.clone(), self.lines(point(which), false));
+        let of = |which: Percentile| {
+            chart(format!("{} latency", which.0), y.clone(), self.series_lines(point(which), false))
+        };
         [P50, P99].map(of).into()
     }
 
@@ -74,8 +88,8 @@ impl<'a> Charts<'a> {
             title: format!("{name} latency"),
             x: self.throughput_axis(Axis::fitting),
             y: y.clone(),
-            lines: self.lines(|run| Some((run.figures.msgs_per_s, ms(&run.figures)?)), true),
-            reference_line: self.limit(),
+            lines: self.series_lines(|run| Some((run.figures.msgs_per_s, ms(&run.figures)?)), true),
+            reference_line: self.p99_limit_line(),
         };
         [P50, P99].map(chart).into()
     }
@@ -83,16 +97,18 @@ impl<'a> Charts<'a> {
     /// Returns the charts of latency by percentile: one for each value of the first swept flag, or one for the highest
     /// rates that the searches found.
     pub(crate) fn percentiles(&self) -> Vec<Chart> {
-        let SweepResults { runs, answers, .. } = self.results;
+        let SweepResults { runs, search_results, .. } = self.results;
         let mut groups = Vec::new();
-        if answers.is_empty() {
-            for alike in grouped(runs, |run| swept_value(run)) {
+        if search_results.is_empty() {
+            for alike in group_by_key(runs, |run| first_swept_value(run)) {
                 let title = alike[0].case.swept.first().map_or_else(|| "Latency".to_owned(), ToString::to_string);
-                groups.push((title, self.curves(|run| swept_value(run) == swept_value(alike[0]))));
+                groups
+                    .push((title, self.percentile_curves(|run| first_swept_value(run) == first_swept_value(alike[0]))));
             }
         } else {
-            let found = Vec::from_iter(answers.iter().filter_map(|answer| Some(answer.case.at_rate(answer.rate?))));
-            groups.push(("At the highest rate".to_owned(), self.curves(|run| found.contains(&run.case))));
+            let found =
+                Vec::from_iter(search_results.iter().filter_map(|answer| Some(answer.case.at_rate(answer.rate?))));
+            groups.push(("At the highest rate".to_owned(), self.percentile_curves(|run| found.contains(&run.case))));
         }
         groups.retain(|(_, lines)| lines.iter().any(|line| !line.points.is_empty()));
         let points = groups.iter().flat_map(|(_, lines)| lines).flat_map(|line| &line.points).flatten();
@@ -105,36 +121,43 @@ impl<'a> Charts<'a> {
             .collect()
     }
 
-    /// Returns a percentile curve for each series, from the latencies of all its runs for which `is_chosen` is true.
-    fn curves(&self, is_chosen: impl Fn(&FinishedRun) -> bool) -> Vec<Line> {
-        let curve = |series: &Vec<Repeats>| {
+    /// Returns a curve of latency by percentile for each line (series) of the charts. A curve combines the latencies of
+    /// all runs of its series for which `is_chosen` is true.
+    fn percentile_curves(&self, is_chosen: impl Fn(&FinishedRun) -> bool) -> Vec<Line> {
+        let curve = |series: &Vec<RepeatedRuns>| {
             let mut runs = series.concat();
             runs.retain(|run| is_chosen(run));
             let mut latency = Latency::default();
             runs.iter().for_each(|run| latency.add(&run.figures.histograms.latency));
             let mut points = Vec::from_iter(latency.curve().into_iter().map(|(x, y)| Some(Point { x, y, mark: None })));
             if let Some(Some(last)) = points.last_mut() {
-                last.mark = Some(mark(&runs));
+                last.mark = Some(dot_for(&runs));
             }
-            Line { name: name(series), points }
+            Line { name: series_name(series), points }
         };
-        self.series.iter().map(curve).collect()
+        self.runs_by_series.iter().map(curve).collect()
     }
 
-    /// The value of a run on the axis of the swept flag.
-    fn position(&self, run: &FinishedRun) -> f64 {
-        let category =
-            || self.swept_axis.ticks.iter().find(|(_, label)| label == swept_value(run)).map(|(index, _)| *index);
-        number(run).filter(|_| self.swept_axis.is_continuous).or_else(category).unwrap_or(0.0)
+    /// Returns a run's x value in the charts whose horizontal axis is the first `--sweep` flag: the flag's value if it
+    /// is a number, or else the index of that value on the axis.
+    fn x_value(&self, run: &FinishedRun) -> f64 {
+        let category = || {
+            self.swept_flag_axis
+                .ticks
+                .iter()
+                .find(|(_, label)| label == first_swept_value(run))
+                .map(|(index, _)| *index)
+        };
+        first_swept_number(run).filter(|_| self.swept_flag_axis.is_continuous).or_else(category).unwrap_or(0.0)
     }
 
-    fn limit(&self) -> Option<(&'static str, f64)> {
-        self.results.answers.first().map(|answer| ("limit of p99", answer.max_p99_ms))
+    fn p99_limit_line(&self) -> Option<(&'static str, f64)> {
+        self.results.search_results.first().map(|answer| ("limit of p99", answer.max_p99_ms))
     }
 
     fn throughput_axis(&self, scale: fn(&str, &[f64]) -> Axis) -> Axis {
         let rates: Vec<f64> = self.results.runs.iter().map(|run| run.figures.msgs_per_s).collect();
-        scale(&format!("throughput, {}", self.results.unit()), &rates)
+        scale(&format!("throughput, {}", self.results.rate_unit()), &rates)
     }
 
     /// Returns an axis that covers these percentiles of all runs and the p99 limit, or `None` if there is no such
@@ -142,57 +165,64 @@ impl<'a> Charts<'a> {
     fn latency_axis(&self, percentiles: &[Percentile]) -> Option<Axis> {
         let runs = self.results.runs.iter();
         let mut ms: Vec<f64> = runs.flat_map(|run| percentiles.iter().filter_map(|(_, ms)| ms(&run.figures))).collect();
-        ms.extend(self.limit().map(|(_, limit)| limit));
+        ms.extend(self.p99_limit_line().map(|(_, limit)| limit));
         (!ms.is_empty()).then(|| Axis::logarithmic(LATENCY, &ms))
     }
 
-    fn lines(&self, point: impl Fn(&FinishedRun) -> Option<(f64, f64)>, is_labelled: bool) -> Vec<Line> {
-        self.series.iter().map(|series| self.line(series, &point, is_labelled)).collect()
+    fn series_lines(&self, xy_of: impl Fn(&FinishedRun) -> Option<(f64, f64)>, is_labelled: bool) -> Vec<Line> {
+        self.runs_by_series.iter().map(|series| self.series_line(series, &xy_of, is_labelled)).collect()
     }
 
-    /// Returns the line of one series, with its dots in ascending order of the first swept flag.
-    fn line(&self, series: &[Repeats], point: impl Fn(&FinishedRun) -> Option<(f64, f64)>, is_labelled: bool) -> Line {
+    /// Returns the chart line of one series, which is the runs that differ only in the first `--sweep` flag. The line
+    /// has a dot for each value of that flag, in ascending order. `xy_of` gives a run's coordinates.
+    fn series_line(
+        &self,
+        series: &[RepeatedRuns],
+        xy_of: impl Fn(&FinishedRun) -> Option<(f64, f64)>,
+        is_labelled: bool,
+    ) -> Line {
         let mut cases = series.to_vec();
-        cases.sort_by(|one, other| self.position(one[0]).total_cmp(&self.position(other[0])));
-        let dot = |runs: &Repeats| {
-            let (xs, ys): (Vec<f64>, Vec<f64>) = runs.iter().filter_map(|run| point(run)).unzip();
+        cases.sort_by(|one, other| self.x_value(one[0]).total_cmp(&self.x_value(other[0])));
+        let dot = |runs: &RepeatedRuns| {
+            let (xs, ys): (Vec<f64>, Vec<f64>) = runs.iter().filter_map(|run| xy_of(run)).unzip();
             let spread = Spread::of(ys)?;
             let label = runs[0].case.swept.first().filter(|_| is_labelled).map(|setting| setting.value.clone());
-            let mark = Mark { label, spread: Some(spread), ..mark(runs) };
+            let mark = Mark { label, y_spread: Some(spread), ..dot_for(runs) };
             Some(Point { x: Spread::of(xs)?.median, y: spread.median, mark: Some(mark) })
         };
-        Line { name: name(series), points: cases.iter().map(dot).collect() }
+        Line { name: series_name(series), points: cases.iter().map(dot).collect() }
     }
 }
 
-fn name(series: &[Repeats]) -> String {
-    series[0][0].case.series().name_or("measured")
+fn series_name(series: &[RepeatedRuns]) -> String {
+    series[0][0].case.without_first_swept().name_or("measured")
 }
 
-fn mark(runs: &[&FinishedRun]) -> Mark {
+fn dot_for(runs: &[&FinishedRun]) -> Mark {
     let median = |figure: fn(&Figures) -> Option<f64>| {
-        Spread::of(runs.iter().filter_map(|run| figure(&run.figures))).map(|spread| rounded(spread.median))
+        Spread::of(runs.iter().filter_map(|run| figure(&run.figures))).map(|spread| format_figure(spread.median))
     };
     let troubles = Vec::from_iter(runs.iter().flat_map(|run| run.troubles()));
-    let mut hint = vec![runs[0].case.name_or("measured")];
-    hint.extend((runs.len() > 1).then(|| format!("median of {} runs", runs.len())));
-    hint.extend(median(|figures| Some(figures.msgs_per_s)).map(|rate| format!("{rate} {}", runs[0].unit())));
-    hint.extend([P50, P99].into_iter().filter_map(|(name, ms)| Some(format!("{name} {} ms", median(ms)?))));
+    let mut tooltip = vec![runs[0].case.name_or("measured")];
+    tooltip.extend((runs.len() > 1).then(|| format!("median of {} runs", runs.len())));
+    tooltip.extend(median(|figures| Some(figures.msgs_per_s)).map(|rate| format!("{rate} {}", runs[0].rate_unit())));
+    tooltip.extend([P50, P99].into_iter().filter_map(|(name, ms)| Some(format!("{name} {} ms", median(ms)?))));
     let troubled = runs.iter().filter(|run| !run.troubles().is_empty()).count();
-    // In a search, a rate is marked as failed only if at least half of its steps failed.
+    // A search for the highest rate may run several times at one rate. That rate's dot is marked as failed only if at
+    // least half of those runs failed.
     let is_troubled = if runs[0].max_p99_ms.is_some() { 2 * troubled >= runs.len() } else { troubled > 0 };
-    Mark { label: None, spread: None, is_troubled, hint: [hint, troubles].concat().join("; ") }
+    Mark { label: None, y_spread: None, is_troubled, tooltip: [tooltip, troubles].concat().join("; ") }
 }
 
 /// The value of the first swept flag, as typed.
-fn swept_value(run: &FinishedRun) -> &str {
+fn first_swept_value(run: &FinishedRun) -> &str {
     run.case.swept.first().map_or("", |setting| &setting.value)
 }
 
 /// Returns the value of the first swept flag as a number in the unit of [`quantity`], or `None` if it is a name or a
 /// range.
-fn number(run: &FinishedRun) -> Option<f64> {
-    let value = swept_value(run);
+fn first_swept_number(run: &FinishedRun) -> Option<f64> {
+    let value = first_swept_value(run);
     match run.case.swept.first()?.flag.as_str() {
         "rate" => run.offered_per_s,
         "message-size" | "batch-bytes" | "backlog" => units::parse_size(value).ok().map(|bytes| bytes as f64),

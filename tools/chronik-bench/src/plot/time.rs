@@ -9,14 +9,14 @@ use crate::sweep::FinishedRun;
 
 /// Returns the charts of one run's throughput, latency and failures over time, or none if the run is too short to draw
 /// a line.
-pub(crate) fn over_time(run: &FinishedRun) -> Vec<Chart> {
+pub(crate) fn timeline_charts(run: &FinishedRun) -> Vec<Chart> {
     let timeline = &run.figures.timeline;
     let count = timeline.intervals.len();
     if count < 3 {
         return Vec::new();
     }
     let line = |name: &str, figure: fn(&Interval) -> Option<f64>| {
-        let points = timeline.spans().map(|(seconds, interval)| {
+        let points = timeline.timed_intervals().map(|(seconds, interval)| {
             figure(interval).map(|y| Point { x: seconds.start.midpoint(seconds.end), y, mark: None })
         });
         Line { name: name.to_owned(), points: points.collect() }
@@ -32,7 +32,7 @@ pub(crate) fn over_time(run: &FinishedRun) -> Vec<Chart> {
     // The last interval is left out: the run ends within it, so its low rate would look like a stall.
     reached.points.pop();
     let offered = run.offered_per_s.map(|rate| ("offered", rate));
-    let mut charts = vec![chart("Throughput", run.unit(), Axis::linear, vec![reached], offered)];
+    let mut charts = vec![chart("Throughput", run.rate_unit(), Axis::linear, vec![reached], offered)];
     if run.figures.p50_ms.is_some() {
         let lines = vec![line("p50", |interval| interval.p50_ms), line("p99", |interval| interval.p99_ms)];
         charts.push(chart("Latency", "ms", Axis::logarithmic, lines, run.max_p99_ms.map(|ms| ("limit", ms))));

@@ -20,7 +20,7 @@ use crate::bottleneck::Observer;
 use crate::client::Plan;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
-use crate::group::{self, Connections, LONGEST_SESSION_MS};
+use crate::group::{self, Connections, SESSION_TIMEOUT_MS_MAX};
 use crate::interrupt;
 use crate::load::{Load, Step, Window};
 use crate::sys;
@@ -37,28 +37,28 @@ struct Group {
 }
 
 /// A set of connections that carries at most one outstanding commit.
-struct Lane {
+struct CommitSlot {
     connections: Connections,
-    /// The address to which this lane sent its last commit. Another lane may have found a new coordinator for that
-    /// group since.
-    sent_to: String,
-    waits_for: Option<PendingCommit>,
+    /// The address of the coordinator to which this slot sent its last commit. The response must be read from there,
+    /// even if another slot has since found a new coordinator for the group.
+    last_coordinator: String,
+    pending: Option<PendingCommit>,
 }
 
 #[derive(Clone, Copy)]
 struct PendingCommit {
-    group: usize,
+    group_index: usize,
     due_ns: u64,
 }
 
 /// The response to a commit: the first error, if there is one. `Err` if the coordinator does not answer.
-type Outcome = Result<Option<ResponseError>>;
+type CommitOutcome = Result<Option<ResponseError>>;
 
 struct Committers<'a> {
     plan: &'a Plan,
     groups: Vec<Group>,
-    lanes: Vec<Lane>,
-    /// Indexes of the lanes without an outstanding commit.
+    slots: Vec<CommitSlot>,
+    /// Indexes of the slots without an outstanding commit.
     idle: Vec<usize>,
     /// Connections for looking up coordinators.
     connections: Connections,
@@ -81,20 +81,20 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     Ok(observer.stop().add_verdict(&plan.options, figures))
 }
 
-impl Lane {
+impl CommitSlot {
     fn send(&mut self, topic: &Topics, group: &Group, due_ns: u64) -> Result<()> {
-        self.sent_to.clone_from(&group.coordinator);
+        self.last_coordinator.clone_from(&group.coordinator);
         let wire = self.connections.to(&group.coordinator)?;
         group::send_commit(&group.member, wire, topic, (due_ns / 1_000_000) as i64)
     }
 
-    fn receive(&mut self) -> Outcome {
-        group::receive_commit(self.connections.to(&self.sent_to)?)
+    fn receive(&mut self) -> CommitOutcome {
+        group::receive_commit(self.connections.to(&self.last_coordinator)?)
     }
 }
 
 impl<'a> Committers<'a> {
-    /// Creates the groups, each with one member. The members join concurrently, one per lane.
+    /// Creates the groups, each with one member. The members join concurrently, one per slot.
     fn join(plan: &'a Plan) -> Result<Self> {
         let options = &plan.options;
         let mut connections = Connections::new(&plan.options);
@@ -104,22 +104,26 @@ impl<'a> Committers<'a> {
             Ok(Group { member, coordinator })
         };
         let mut groups = (0..options.groups()).map(group).collect::<Result<Vec<_>>>()?;
-        let mut lanes: Vec<Lane> = (0..options.concurrency())
-            .map(|_| Lane { connections: Connections::new(options), sent_to: String::new(), waits_for: None })
+        let mut slots: Vec<CommitSlot> = (0..options.concurrency())
+            .map(|_| CommitSlot {
+                connections: Connections::new(options),
+                last_coordinator: String::new(),
+                pending: None,
+            })
             .collect();
-        for some in groups.chunks_mut(lanes.len()) {
+        for some in groups.chunks_mut(slots.len()) {
             let mut each = |act: fn(&mut Member, &mut Wire, &Topics) -> Result<()>| {
-                let mut pairs = some.iter_mut().zip(&mut lanes);
-                pairs.try_for_each(|(group, lane)| {
-                    act(&mut group.member, lane.connections.to(&group.coordinator)?, &plan.topics)
+                let mut pairs = some.iter_mut().zip(&mut slots);
+                pairs.try_for_each(|(group, slot)| {
+                    act(&mut group.member, slot.connections.to(&group.coordinator)?, &plan.topics)
                 })
             };
-            each(|member, wire, topic| group::send_join(member, wire, topic, LONGEST_SESSION_MS))?;
+            each(|member, wire, topic| group::send_join(member, wire, topic, SESSION_TIMEOUT_MS_MAX))?;
             each(group::send_sync_when_joined)?;
             each(|_, wire, _| group::receive_sync(wire).map(drop))?;
         }
-        let idle = (0..lanes.len()).collect();
-        Ok(Self { plan, groups, lanes, idle, connections })
+        let idle = (0..slots.len()).collect();
+        Ok(Self { plan, groups, slots, idle, connections })
     }
 
     /// Runs the load. Returns the time at which the last commit was sent.
@@ -130,7 +134,7 @@ impl<'a> Committers<'a> {
         loop {
             interrupt::check()?;
             let now_ns = now_ns();
-            let outstanding = self.lanes.len() - self.idle.len();
+            let outstanding = self.slots.len() - self.idle.len();
             match load.step(now_ns, outstanding as u64, 1) {
                 Step::Send { due_ns } => {
                     self.send(next, due_ns, recorder)?;
@@ -151,9 +155,9 @@ impl<'a> Committers<'a> {
 
     fn send(&mut self, group: usize, due_ns: u64, recorder: &SharedRecorder) -> Result<()> {
         let place = self.idle.pop().context("there are as many lanes as commits outstanding")?;
-        match self.lanes[place].send(&self.plan.topics, &self.groups[group], due_ns) {
+        match self.slots[place].send(&self.plan.topics, &self.groups[group], due_ns) {
             Ok(()) => {
-                self.lanes[place].waits_for = Some(PendingCommit { group, due_ns });
+                self.slots[place].pending = Some(PendingCommit { group_index: group, due_ns });
                 Ok(())
             }
             Err(error) => self.finish(place, group, due_ns, Err(error), recorder),
@@ -162,18 +166,18 @@ impl<'a> Committers<'a> {
 
     /// Waits for responses, and handles all that have come.
     fn receive(&mut self, recorder: &SharedRecorder) -> Result<()> {
-        let lanes = self.lanes.iter().enumerate();
+        let slots = self.slots.iter().enumerate();
         let waiting: Vec<(usize, PendingCommit)> =
-            lanes.filter_map(|(place, lane)| Some((place, lane.waits_for?))).collect();
+            slots.filter_map(|(place, slot)| Some((place, slot.pending?))).collect();
         let interests = waiting.iter().map(|(place, _)| {
-            let lane = &self.lanes[*place];
-            sys::interest(lane.connections.socket(&lane.sent_to), false)
+            let slot = &self.slots[*place];
+            sys::interest(slot.connections.socket(&slot.last_coordinator), false)
         });
         let sockets = sys::wait(interests.collect(), WAIT_NS_MAX).context("cannot wait for responses")?;
-        for ((place, PendingCommit { group, due_ns }), ready) in waiting.into_iter().zip(sockets) {
+        for ((place, PendingCommit { group_index: group, due_ns }), ready) in waiting.into_iter().zip(sockets) {
             if ready.read {
-                self.lanes[place].waits_for = None;
-                let outcome = self.lanes[place].receive();
+                self.slots[place].pending = None;
+                let outcome = self.slots[place].receive();
                 self.finish(place, group, due_ns, outcome, recorder)?;
             }
         }
@@ -186,11 +190,11 @@ impl<'a> Committers<'a> {
         place: usize,
         group: usize,
         due_ns: u64,
-        mut outcome: Outcome,
+        mut outcome: CommitOutcome,
         recorder: &SharedRecorder,
     ) -> Result<()> {
         let group = &mut self.groups[group];
-        let lane = &mut self.lanes[place];
+        let slot = &mut self.slots[place];
         let options = &self.plan.options;
         self.idle.push(place);
         let until = Instant::now() + options.timeout;
@@ -206,11 +210,11 @@ impl<'a> Committers<'a> {
                 }
                 Ok(Some(_)) => {}
                 Err(error) if Instant::now() > until => return Err(error),
-                Err(_) => lane.connections.close(&lane.sent_to),
+                Err(_) => slot.connections.close(&slot.last_coordinator),
             }
             thread::sleep(RETRY);
             group.coordinator = group::find_coordinator(&group.member, options, &mut self.connections)?;
-            outcome = lane.send(&self.plan.topics, group, due_ns).and_then(|()| lane.receive());
+            outcome = slot.send(&self.plan.topics, group, due_ns).and_then(|()| slot.receive());
         }
     }
 }

@@ -17,18 +17,18 @@ use crate::client::consumer::{self, Consumer, STALL_MAX};
 use crate::clock::{nanoseconds, now_ns};
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
 use crate::interrupt;
-use crate::load::{Window, share};
-use crate::topic::{self, At};
+use crate::load::{Window, share_of_thread};
+use crate::topic::{self, OffsetKind};
 use crate::traffic::Traffic;
 
 /// Reads until the backlog is consumed, the window closes or `--records` is reached, whichever comes first.
 pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     let options = &plan.options;
-    let start_offsets = topic::offsets(options, &plan.topics, At::Start)?;
+    let start_offsets = topic::offsets(options, &plan.topics, OffsetKind::Start)?;
     let mut readers = BacklogReaders::connect(plan, &start_offsets, options.threads)?;
-    ensure!(readers.records > 0, "topic {} is empty: fill it with a produce run first", options.topic);
+    ensure!(readers.records_to_read > 0, "topic {} is empty: fill it with a produce run first", options.topic);
     let window = Window::new(options, now_ns());
-    let recorders = readers.recorders(window);
+    let recorders = readers.new_recorders(window);
     let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
     let progress = ProgressLine::new(plan, window, recorders.clone());
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
@@ -44,21 +44,25 @@ pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
 pub(super) struct BacklogReaders {
     consumers: Vec<Box<dyn Consumer>>,
     /// The number of records to read, computed from the start and end offsets.
-    pub records: u64,
+    pub records_to_read: u64,
 }
 
 impl BacklogReaders {
     /// Creates `count` consumers, which together will read from `start_offsets` to the partitions' current ends.
     pub(super) fn connect(plan: &Arc<Plan>, start_offsets: &[i64], count: u32) -> Result<Self> {
-        let end_offsets = topic::offsets(&plan.options, &plan.topics, At::End)?;
+        let end_offsets = topic::offsets(&plan.options, &plan.topics, OffsetKind::End)?;
         let assignments = consumer::assign_round_robin(start_offsets, &end_offsets, count);
         Ok(Self {
             consumers: assignments.into_iter().map(|it| consumer::connect(plan, it)).collect::<Result<_>>()?,
-            records: start_offsets.iter().zip(end_offsets).map(|(start, end)| (end - start).max(0) as u64).sum(),
+            records_to_read: start_offsets
+                .iter()
+                .zip(end_offsets)
+                .map(|(start, end)| (end - start).max(0) as u64)
+                .sum(),
         })
     }
 
-    pub(super) fn recorders(&self, window: Window) -> Vec<SharedRecorder> {
+    pub(super) fn new_recorders(&self, window: Window) -> Vec<SharedRecorder> {
         self.consumers.iter().map(|_| SharedRecorder::new(window)).collect()
     }
 
@@ -72,8 +76,8 @@ impl BacklogReaders {
     ) -> Result<u64> {
         thread::scope(|scope| {
             let threads = (0..).zip(&mut self.consumers).zip(recorders).map(|((index, consumer), recorder)| {
-                let records_max = share(records_max.unwrap_or(u64::MAX), index, recorders.len() as u32);
-                scope.spawn(move || read(&mut **consumer, window, recorder, records_max, must_stop))
+                let records_max = share_of_thread(records_max.unwrap_or(u64::MAX), index, recorders.len() as u32);
+                scope.spawn(move || read_with_consumer(&mut **consumer, window, recorder, records_max, must_stop))
             });
             Vec::from_iter(threads).into_iter().try_fold(0, |last_ns, thread| Ok(joined(thread)??.max(last_ns)))
         })
@@ -86,7 +90,7 @@ impl BacklogReaders {
     }
 }
 
-fn read(
+fn read_with_consumer(
     consumer: &mut dyn Consumer,
     window: Window,
     recorder: &SharedRecorder,

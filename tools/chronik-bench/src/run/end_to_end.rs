@@ -22,12 +22,13 @@ use crate::{group, interrupt, wait};
 
 /// Once sending has finished, the missing records count as lost if none arrives for `--timeout` plus this time. A
 /// consumer may need that long to give up on a frozen leader, or to wait out a quota's pause.
-const STALL_GRACE: Duration = Duration::from_secs(10);
+const MISSING_RECORDS_GRACE: Duration = Duration::from_secs(10);
 /// Time that the consumers get to send their first fetches before anything is produced.
-const FIRST_FETCH_TIME: Duration = Duration::from_millis(500);
-const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+const FIRST_FETCH_WAIT: Duration = Duration::from_millis(500);
+const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The consumers that follow the producers, each on a thread. Dropping this stops them, and deletes their groups.
+/// The consumers of an end-to-end run, which read the records while the producers send them. Each has a thread.
+/// Dropping this value stops them, and deletes their groups.
 pub(super) struct Receivers {
     shared: Arc<ReceiversState>,
     groups: Vec<Arc<Group>>,
@@ -49,9 +50,9 @@ struct ReceiversState {
 #[derive(Default)]
 struct ConsumerStatus {
     /// The number of partitions that are assigned to the consumer.
-    partitions: AtomicUsize,
+    assigned_partitions: AtomicUsize,
     /// The number of this run's records that the consumer has received.
-    records: AtomicU64,
+    received_records: AtomicU64,
 }
 
 impl Receivers {
@@ -76,36 +77,37 @@ impl Receivers {
             } else {
                 consumer::assign_round_robin(start_offsets, &vec![i64::MAX; start_offsets.len()], options.consumers)
             };
-            assignments.into_iter().try_for_each(|assignment| receivers.spawn(assignment, group.clone()))?;
+            assignments.into_iter().try_for_each(|assignment| receivers.spawn_consumer(assignment, group.clone()))?;
         }
         wait::until("the consumer groups do not assign all partitions", || {
             match receivers.shared.startup_error.get() {
                 Some(error) => bail!("a consumer cannot start: {error}"),
-                None => Ok(receivers.are_assigned().then_some(())),
+                None => Ok(receivers.are_all_partitions_assigned().then_some(())),
             }
         })?;
-        thread::sleep(FIRST_FETCH_TIME);
+        thread::sleep(FIRST_FETCH_WAIT);
         Ok(receivers)
     }
 
-    fn spawn(&mut self, assignment: Assignment, group: Arc<Group>) -> Result<()> {
+    fn spawn_consumer(&mut self, assignment: Assignment, group: Arc<Group>) -> Result<()> {
         interrupt::check()?;
         let consumer = consumer::connect(&self.shared.plan, assignment)?;
         let shared = self.shared.clone();
         let index = self.threads.len();
         let thread = thread::Builder::new().name("consumer".to_owned());
         self.threads
-            .push(thread.spawn(move || shared.receive(consumer, index, &group)).context("cannot start a thread")?);
+            .push(thread.spawn(move || shared.run_consumer(consumer, index, &group)).context("cannot start a thread")?);
         Ok(())
     }
 
-    fn by_group(&self) -> impl Iterator<Item = &[ConsumerStatus]> {
+    fn statuses_by_group(&self) -> impl Iterator<Item = &[ConsumerStatus]> {
         self.shared.statuses.chunks(self.shared.plan.options.consumers as usize)
     }
 
-    fn are_assigned(&self) -> bool {
-        self.by_group().all(|members| {
-            let counts = Vec::from_iter(members.iter().map(|member| member.partitions.load(Ordering::Relaxed)));
+    fn are_all_partitions_assigned(&self) -> bool {
+        self.statuses_by_group().all(|members| {
+            let counts =
+                Vec::from_iter(members.iter().map(|member| member.assigned_partitions.load(Ordering::Relaxed)));
             !counts.contains(&0) && counts.iter().sum::<usize>() == self.shared.plan.topics.leaders.len()
         })
     }
@@ -117,17 +119,18 @@ impl Receivers {
         self.shared.recorders.get_or_init(|| (0..count).map(|_| SharedRecorder::new(window)).collect())
     }
 
-    /// Waits until each group has received `acknowledged` records, or no more arrive. Returns how many the slowest
+    /// Waits until each group has received `acknowledged_records` records, or no more arrive. Returns how many the slowest
     /// group still lacks.
-    pub(super) fn await_records(&self, acknowledged: u64) -> Result<u64> {
+    pub(super) fn await_records(&self, acknowledged_records: u64) -> Result<u64> {
         let mut missing = u64::MAX;
         let mut progressed_at = Instant::now();
-        while missing > 0 && progressed_at.elapsed() < self.shared.plan.options.timeout + STALL_GRACE {
+        while missing > 0 && progressed_at.elapsed() < self.shared.plan.options.timeout + MISSING_RECORDS_GRACE {
             interrupt::check()?;
-            thread::sleep(CHECK_INTERVAL);
-            let received =
-                self.by_group().map(|members| members.iter().map(|it| it.records.load(Ordering::Acquire)).sum());
-            let still_missing = acknowledged.saturating_sub(received.min().unwrap_or(0));
+            thread::sleep(ARRIVAL_POLL_INTERVAL);
+            let received = self
+                .statuses_by_group()
+                .map(|members| members.iter().map(|it| it.received_records.load(Ordering::Acquire)).sum());
+            let still_missing = acknowledged_records.saturating_sub(received.min().unwrap_or(0));
             if std::mem::replace(&mut missing, still_missing) != still_missing {
                 progressed_at = Instant::now();
             }
@@ -152,7 +155,7 @@ impl Drop for Receivers {
 }
 
 impl ReceiversState {
-    fn receive(&self, mut consumer: Box<dyn Consumer>, index: usize, group: &Group) -> Traffic {
+    fn run_consumer(&self, mut consumer: Box<dyn Consumer>, index: usize, group: &Group) -> Traffic {
         let recorder = || self.recorders.get().map(|all| all[index % all.len()].lock());
         let mut records = 0;
         while !self.must_stop.load(Ordering::Relaxed) {
@@ -176,8 +179,8 @@ impl ReceiversState {
                     None => drop(self.startup_error.set(error)),
                 }
             }
-            self.statuses[index].records.store(records, Ordering::Release);
-            self.statuses[index].partitions.store(consumer.partitions(), Ordering::Relaxed);
+            self.statuses[index].received_records.store(records, Ordering::Release);
+            self.statuses[index].assigned_partitions.store(consumer.partitions(), Ordering::Relaxed);
         }
         consumer.close()
     }

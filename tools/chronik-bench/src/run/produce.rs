@@ -17,19 +17,19 @@ use crate::clock::now_ns;
 use crate::figures::{Figures, SharedRecorder, merged};
 use crate::load::{Load, Window};
 use crate::options::Mode;
-use crate::topic::{self, At};
+use crate::topic::{self, OffsetKind};
 use crate::traffic::Traffic;
 
 pub(super) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     let options = &plan.options;
     let backlog = options.backlog.map(|bytes| backlog::write(plan, bytes)).transpose()?;
     let start_offsets = match options.carries_identity() {
-        true => topic::offsets(options, &plan.topics, At::End)?,
+        true => topic::offsets(options, &plan.topics, OffsetKind::End)?,
         false => Vec::new(),
     };
     let mut receivers = (options.mode == Mode::EndToEnd).then(|| Receivers::start(plan, &start_offsets)).transpose()?;
     let senders = (0..options.threads).map(|thread| Sender::connect(plan, thread)).collect::<Result<_>>()?;
-    let (mut figures, ledger, observed) = measure(plan, senders, receivers.as_ref(), backlog)?;
+    let (mut figures, ledger, observed) = run_clients(plan, senders, receivers.as_ref(), backlog)?;
     figures.traffic = Some(figures.traffic.into_iter().chain(receivers.as_mut().map(Receivers::stop)).sum());
     if options.audit {
         eprintln!("chronik-bench: audit: reading everything back");
@@ -38,8 +38,9 @@ pub(super) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     Ok(observed.add_verdict(options, figures))
 }
 
-/// Starts the clock, and runs all clients until they have finished.
-fn measure(
+/// Starts the run's warm-up and measured time, and runs the producers and any consumers until they have finished.
+/// Returns the figures, the acknowledgements for the audit, and the observations from which the bottleneck is judged.
+fn run_clients(
     plan: &Plan,
     senders: Vec<Sender>,
     receivers: Option<&Receivers>,
@@ -53,7 +54,7 @@ fn measure(
     let (sent, backlog, client_cpu_s) = thread::scope(|scope| {
         let progress = ProgressLine::new(plan, window, received.unwrap_or(&acknowledged).to_vec()).start(scope);
         let backlog = backlog.map(|readers| scope.spawn(|| backlog::read(readers, window, &is_load_over)));
-        let sent = send(plan, senders, window, &acknowledged, receivers);
+        let sent = send_and_await_receipt(plan, senders, window, &acknowledged, receivers);
         is_load_over.store(true, Ordering::Relaxed);
         let client_cpu_s = progress.stop();
         (sent, backlog.map(|thread| joined(thread)?).transpose(), client_cpu_s)
@@ -65,7 +66,7 @@ fn measure(
     };
     let mut figures = figures_of(&acknowledged);
     if let Some(received) = received {
-        figures = figures_of(received).per_group(plan.options.groups.unwrap_or(1)).with_acks(figures);
+        figures = figures_of(received).per_group(plan.options.groups.unwrap_or(1)).with_producer_figures(figures);
     }
     if let Some(of_backlog) = backlog? {
         figures.add_failures(&of_backlog);
@@ -75,8 +76,9 @@ fn measure(
     Ok((Figures { client_cpu_s, traffic: Some(traffic), ..figures }, ledger, observer.stop()))
 }
 
-/// Runs each sender on a thread, and then waits until the consumers have all acknowledged records.
-fn send(
+/// Runs each sender on a thread. In an end-to-end run, then waits until the consumers have received every record that
+/// the brokers have acknowledged.
+fn send_and_await_receipt(
     plan: &Plan,
     senders: Vec<Sender>,
     window: Window,

@@ -15,14 +15,14 @@ use crate::load::Window;
 use crate::options::ClientKind;
 use crate::sys;
 
-const LINE_INTERVAL_NS: u64 = 1_000_000_000;
+const PRINT_INTERVAL_NS: u64 = 1_000_000_000;
 
 pub(crate) struct ProgressLine {
     label: &'static str,
     quiet: bool,
     /// The number of consumer groups. Each receives every record, so the rates are divided by it to show those of one
     /// group.
-    groups: f64,
+    consumer_groups: f64,
     window: Window,
     recorders: Vec<SharedRecorder>,
 }
@@ -40,8 +40,8 @@ impl ProgressLine {
             ClientKind::Raw => "[raw] ",
             ClientKind::Librdkafka | ClientKind::JavaLike => "",
         };
-        let groups = if plan.options.has_consuming_groups() { plan.options.groups() as f64 } else { 1.0 };
-        Self { label, groups, quiet: plan.options.quiet, window, recorders }
+        let consumer_groups = if plan.options.has_consuming_groups() { plan.options.groups() as f64 } else { 1.0 };
+        Self { label, consumer_groups, quiet: plan.options.quiet, window, recorders }
     }
 
     /// Prints the line each second until it is stopped.
@@ -53,34 +53,34 @@ impl ProgressLine {
 
     fn show(&self, stopped: &AtomicBool) -> f64 {
         let mut cpu_from_s = None;
-        let mut next_ns = self.window.start_ns + LINE_INTERVAL_NS;
-        let mut last_ns = self.window.start_ns;
+        let mut next_ns = self.window.start_ns + PRINT_INTERVAL_NS;
+        let mut last_sample_ns = self.window.start_ns;
         loop {
             let now_ns = now_ns();
             if cpu_from_s.is_none() && now_ns >= self.window.from_ns {
                 cpu_from_s = Some(sys::cpu_seconds());
             }
             if stopped.load(Ordering::Acquire) {
-                self.sample(now_ns, last_ns);
+                self.collect_interval(now_ns, last_sample_ns);
                 return cpu_from_s.map_or(0.0, |from_s| sys::cpu_seconds() - from_s);
             }
             if now_ns >= next_ns {
-                let sample = self.sample(now_ns, last_ns);
+                let sample = self.collect_interval(now_ns, last_sample_ns);
                 if !self.quiet {
-                    eprintln!("{}", self.line(&sample, now_ns, last_ns));
+                    eprintln!("{}", self.format_line(&sample, now_ns, last_sample_ns));
                 }
-                last_ns = now_ns;
-                next_ns += LINE_INTERVAL_NS * (1 + (now_ns - next_ns) / LINE_INTERVAL_NS);
+                last_sample_ns = now_ns;
+                next_ns += PRINT_INTERVAL_NS * (1 + (now_ns - next_ns) / PRINT_INTERVAL_NS);
             }
             let wake_ns = if cpu_from_s.is_none() { next_ns.min(self.window.from_ns) } else { next_ns };
             std::thread::park_timeout(Duration::from_nanos(wake_ns.saturating_sub(now_ns).max(100_000)));
         }
     }
 
-    /// Takes the responses since `last_ns` from all recorders, adds them to the first recorder's timeline, and returns
+    /// Takes the responses since `last_sample_ns` from all recorders, adds them to the first recorder's timeline, and returns
     /// them as one interval.
-    fn sample(&self, now_ns: u64, last_ns: u64) -> Interval {
-        let length_s = now_ns.saturating_sub(last_ns).max(1) as f64 / 1e9;
+    fn collect_interval(&self, now_ns: u64, last_sample_ns: u64) -> Interval {
+        let length_s = now_ns.saturating_sub(last_sample_ns).max(1) as f64 / 1e9;
         let mut latency = Latency::coarse();
         let mut sample = Interval::default();
         for recorder in &self.recorders {
@@ -90,7 +90,7 @@ impl ProgressLine {
         }
         sample.add_latencies(&latency);
         if let Some(first) = self.recorders.first() {
-            first.lock().timeline.record(self.since_start_s(last_ns)..self.since_start_s(now_ns), &sample);
+            first.lock().timeline.record(self.since_start_s(last_sample_ns)..self.since_start_s(now_ns), &sample);
         }
         sample
     }
@@ -99,10 +99,10 @@ impl ProgressLine {
         at_ns.saturating_sub(self.window.start_ns) as f64 / 1e9
     }
 
-    fn line(&self, sample: &Interval, now_ns: u64, last_ns: u64) -> String {
+    fn format_line(&self, sample: &Interval, now_ns: u64, last_sample_ns: u64) -> String {
         let failed: u64 = self.recorders.iter().map(|recorder| recorder.lock().failed()).sum();
         let at_s = self.since_start_s(now_ns);
-        let middle_ns = last_ns.midpoint(now_ns);
+        let middle_ns = last_sample_ns.midpoint(now_ns);
         let phase = if middle_ns < self.window.from_ns {
             "warm-up"
         } else if middle_ns < self.window.until_ns {
@@ -111,8 +111,11 @@ impl ProgressLine {
             "awaiting"
         };
         let mut line = format!("{}{at_s:6.1} s  {phase:8}", self.label);
-        line +=
-            &format!("  {:>10.0} msg/s  {:>8.1} MB/s", sample.msgs_per_s / self.groups, sample.mb_per_s / self.groups);
+        line += &format!(
+            "  {:>10.0} msg/s  {:>8.1} MB/s",
+            sample.msgs_per_s / self.consumer_groups,
+            sample.mb_per_s / self.consumer_groups
+        );
         if let Some((p50, p99)) = sample.p50_ms.zip(sample.p99_ms) {
             line += &format!("  p50 {p50:.3} ms  p99 {p99:.3} ms");
         }

@@ -17,7 +17,7 @@ use crate::client::Plan;
 use crate::client::connect;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
-use crate::group::{self, Connections, LONGEST_SESSION_MS};
+use crate::group::{self, Connections, SESSION_TIMEOUT_MS_MAX};
 use crate::interrupt;
 use crate::load::{Load, Step, Window};
 use crate::topic::Topics;
@@ -63,13 +63,14 @@ fn rebalance_all(
     Ok(now_ns())
 }
 
-/// Runs one rebalance, which the member `first` begins. Returns the time at which the last member joined.
-fn rebalance(members: &mut [(Member, Wire)], first: usize, topic: &Topics) -> Result<u64> {
+/// Runs one rebalance, which the member at the index `initiator` begins. Returns the time at which the last member joined.
+fn rebalance(members: &mut [(Member, Wire)], initiator: usize, topic: &Topics) -> Result<u64> {
     interrupt::check()?;
-    let (member, wire) = &mut members[first];
+    let (member, wire) = &mut members[initiator];
     let mut last_join_ns = now_ns();
-    group::send_join(member, wire, topic, LONGEST_SESSION_MS)?;
-    let mut others = members.iter_mut().enumerate().filter(|(place, _)| *place != first).map(|(_, it)| it).peekable();
+    group::send_join(member, wire, topic, SESSION_TIMEOUT_MS_MAX)?;
+    let mut others =
+        members.iter_mut().enumerate().filter(|(place, _)| *place != initiator).map(|(_, it)| it).peekable();
     if let Some((member, wire)) = others.peek_mut() {
         // The other members must not join before the broker has seen the first join: it would answer them at once, with
         // the old assignments.
@@ -77,7 +78,7 @@ fn rebalance(members: &mut [(Member, Wire)], first: usize, topic: &Topics) -> Re
     }
     for (member, wire) in others {
         last_join_ns = now_ns();
-        group::send_join(member, wire, topic, LONGEST_SESSION_MS)?;
+        group::send_join(member, wire, topic, SESSION_TIMEOUT_MS_MAX)?;
     }
     for (member, wire) in members.iter_mut() {
         group::send_sync_when_joined(member, wire, topic)?;

@@ -11,14 +11,15 @@ pub(crate) struct SweptValue {
     pub value: String,
 }
 
-/// The target and the swept values of a run. Runs with the same case are repeats of each other.
+/// What distinguishes a run from the others of a sweep: its target cluster and its values of the `--sweep` flags. Runs
+/// with the same case are repeats of each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SweepCase {
     /// The name of the run's `--target`, or `None` if that flag is not given.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// The swept flags with their values. The first is the horizontal axis of the charts. In a step of a search, the
-    /// first is the rate.
+    /// The flags of `--sweep`, with their values in this run. The first is the horizontal axis of the charts. In a run
+    /// of a `--max-p99` search, the rate is added as the first.
     pub swept: Vec<SweptValue>,
 }
 
@@ -35,13 +36,15 @@ impl fmt::Display for SweptValue {
 }
 
 impl SweepCase {
-    /// Returns the case of the step at `rate` in the search for this case.
+    /// Returns this case with `--rate=RATE` added as its first swept value. That is the case of one run in a search for
+    /// the highest rate.
     pub(crate) fn at_rate(&self, rate: f64) -> Self {
         Self { target: self.target.clone(), swept: [&[SweptValue::rate(rate)], &self.swept[..]].concat() }
     }
 
-    /// Returns this case without its first swept value. The cases on one line of a chart have that in common.
-    pub(crate) fn series(&self) -> Self {
+    /// Returns this case without its first swept value. Cases for which the result is equal form one line of a chart,
+    /// because the first swept flag is the horizontal axis.
+    pub(crate) fn without_first_swept(&self) -> Self {
         Self { target: self.target.clone(), swept: self.swept.iter().skip(1).cloned().collect() }
     }
 
@@ -57,7 +60,10 @@ impl SweepCase {
 }
 
 /// Groups the items that have equal keys, in the order in which the keys first appear. No group is empty.
-pub(crate) fn grouped<T, K: PartialEq>(items: impl IntoIterator<Item = T>, key_of: impl Fn(&T) -> K) -> Vec<Vec<T>> {
+pub(crate) fn group_by_key<T, K: PartialEq>(
+    items: impl IntoIterator<Item = T>,
+    key_of: impl Fn(&T) -> K,
+) -> Vec<Vec<T>> {
     let mut groups: Vec<(K, Vec<T>)> = Vec::new();
     for item in items {
         let key = key_of(&item);

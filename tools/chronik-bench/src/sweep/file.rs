@@ -6,25 +6,26 @@ use std::os::unix::fs::FileTypeExt;
 
 use anyhow::{Context, Result};
 
-pub(super) fn cannot_write(file: &str) -> String {
+pub(super) fn cannot_write_message(file: &str) -> String {
     format!("cannot write {file}")
 }
 
 /// Fails if the file cannot be written. An existing file is not changed, and no new file is left behind.
-pub(super) fn check(file: &str) -> Result<()> {
+pub(super) fn check_writable(file: &str) -> Result<()> {
     let open = || File::options().append(true).create(true).open(file).map(drop);
     let checked = match fs::metadata(file) {
-        // A pipe is not opened, because its reader would take the close for the end of the output.
+        // A named pipe is not opened for this check, because closing it again would signal the end of the output to its
+        // reader.
         Ok(known) if known.file_type().is_fifo() => Ok(()),
         Ok(_) => open(),
         Err(_) => open().and_then(|()| fs::remove_file(fs::canonicalize(file)?)),
     };
-    checked.with_context(|| cannot_write(file))
+    checked.with_context(|| cannot_write_message(file))
 }
 
-/// Whether the path is a regular file or does not exist yet, so that a second write replaces the first. In a pipe or on
-/// a terminal, the second would follow the first.
-pub(super) fn is_replaceable(file: &str) -> bool {
+/// Whether writing to the path again would replace what was written before. That is true for a regular file and for a
+/// path that does not exist yet. A pipe or a terminal would instead get both texts, one after the other.
+pub(super) fn is_overwritable(file: &str) -> bool {
     !fs::metadata(file).is_ok_and(|known| !known.is_file())
 }
 
@@ -33,19 +34,19 @@ pub(super) fn is_replaceable(file: &str) -> bool {
 pub(super) fn replace(file: &str, text: &str) -> Result<()> {
     let renamed = match fs::symlink_metadata(file).ok() {
         Some(known) if !known.is_file() => Err(ErrorKind::Unsupported.into()),
-        known => rename_over(file, text, known),
+        known => replace_by_rename(file, text, known),
     };
     let written = renamed.or_else(|error| match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Err(error),
         _ => fs::write(file, text),
     });
-    written.with_context(|| cannot_write(file))
+    written.with_context(|| cannot_write_message(file))
 }
 
-fn rename_over(file: &str, text: &str, earlier: Option<fs::Metadata>) -> io::Result<()> {
+fn replace_by_rename(file: &str, text: &str, old_metadata: Option<fs::Metadata>) -> io::Result<()> {
     let draft = format!("{file}.{:08x}.tmp", rand::random::<u32>());
     let renamed = fs::write(&draft, text)
-        .and_then(|()| earlier.map_or(Ok(()), |earlier| fs::set_permissions(&draft, earlier.permissions())))
+        .and_then(|()| old_metadata.map_or(Ok(()), |old| fs::set_permissions(&draft, old.permissions())))
         .and_then(|()| fs::rename(&draft, file));
     if renamed.is_err() {
         let _ = fs::remove_file(&draft);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use units::thousands;
 
-use super::{SweepCase, rounded};
+use super::{SweepCase, format_figure};
 use crate::figures::Figures;
 use crate::options::Options;
 use crate::page;
@@ -20,7 +20,8 @@ pub(crate) struct FinishedRun {
     pub case: SweepCase,
     pub client: Value,
     pub mode: Value,
-    /// The rate of an open loop, over all load generators.
+    /// The fixed rate (`--rate`) in records per second, summed over all load generators. `None` if the run had no fixed
+    /// rate.
     pub offered_per_s: Option<f64>,
     /// The p99 limit (`--max-p99`), if this run is a step of a search.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,9 +32,10 @@ pub(crate) struct FinishedRun {
     /// generator.
     pub config: Value,
     /// Descriptions of the run's main settings, such as `acks all`, for the subtitles of plot and page.
-    pub setup: Vec<String>,
+    #[serde(rename = "setup")]
+    pub setting_labels: Vec<String>,
     /// The processes that generated the load: one, or several after `--merge`.
-    pub generators: Vec<Generator>,
+    pub generators: Vec<LoadGenerator>,
     /// Warnings about a merged run, such as differing settings or a partial overlap in time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub merge_warnings: Vec<String>,
@@ -41,7 +43,7 @@ pub(crate) struct FinishedRun {
 
 /// A process that has generated load.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Generator {
+pub(crate) struct LoadGenerator {
     /// A random id, by which `--merge` recognises a run that it has already counted.
     pub run_id: String,
     pub machine: String,
@@ -50,9 +52,9 @@ pub(crate) struct Generator {
 
 impl FinishedRun {
     pub(crate) fn new(case: SweepCase, options: &Options, figures: Figures) -> Result<Self> {
-        let generator = Generator {
+        let generator = LoadGenerator {
             run_id: format!("{:016x}", rand::random::<u64>()),
-            machine: page::this_machine(),
+            machine: page::describe_this_machine(),
             records_in_transit: options.records_in_transit(),
         };
         Ok(Self {
@@ -63,13 +65,16 @@ impl FinishedRun {
             max_p99_ms: None,
             figures,
             config: serde_json::to_value(options)?,
-            setup: settings::by_subject(options).into_iter().flat_map(|(_, settings)| settings).collect(),
+            setting_labels: settings::describe_by_subject(options)
+                .into_iter()
+                .flat_map(|(_, settings)| settings)
+                .collect(),
             generators: vec![generator],
             merge_warnings: Vec::new(),
         })
     }
 
-    pub(crate) fn unit(&self) -> &'static str {
+    pub(crate) fn rate_unit(&self) -> &'static str {
         match self.mode.as_str() {
             Some("commit") => "commits/s",
             Some("rebalance") => "rebalances/s",
@@ -96,7 +101,7 @@ impl FinishedRun {
         }
         match (self.max_p99_ms, *p99_ms) {
             (Some(limit), Some(p99)) if p99 > limit => {
-                troubles.push(format!("p99 of {} ms is above {limit} ms", rounded(p99)));
+                troubles.push(format!("p99 of {} ms is above {limit} ms", format_figure(p99)));
             }
             (Some(_), None) => troubles.push("no p99".to_owned()),
             _ => {}

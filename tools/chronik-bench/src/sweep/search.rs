@@ -7,94 +7,98 @@
 use std::time::Duration;
 
 /// The rate of a search's first step, if neither `--rate` nor the workload gives one.
-const START_RATE: f64 = 10_000.0;
+const START_RATE_DEFAULT: f64 = 10_000.0;
 /// The highest rate that a search tries, which is the highest value that `--rate` accepts.
 const RATE_MAX: f64 = 1e9;
-/// The fewest records in a step of a search. Fewer would give no p99, so the search tries no lower rate.
+/// The fewest records that one step (a run at one rate) must send. Fewer would give no p99, so the search tries no rate
+/// that is too low to send this many.
 const STEP_RECORDS_MIN: f64 = 100.0;
 /// The search ends when the lowest failing rate is at most this many times the highest passing rate.
-const PRECISION_FACTOR: f64 = 1.05;
-/// A rate counts as failed, or as the final result, after this many steps with that outcome.
-const STEPS_TO_DECIDE: usize = 2;
-/// If a search has found no bottleneck, it ends with extra steps at these multiples of the highest passing rate. Just
-/// above that rate, often nothing is saturated.
-const OVERLOAD_FACTORS: [f64; 2] = [2.0, 4.0];
+const FINAL_RATE_RATIO_MAX: f64 = 1.05;
+/// How many steps at one rate must have the same outcome before the search trusts it. A rate is given up after this
+/// many failures, and is the final result only after this many passes.
+const CONFIRMING_STEPS: usize = 2;
+/// The multiples of the highest passing rate at which a finished search makes extra runs, if none of its runs has
+/// revealed a bottleneck. Just above the passing rate, often no resource is saturated yet.
+const OVERLOAD_RATE_FACTORS: [f64; 2] = [2.0, 4.0];
 
 pub(super) struct RateSearch {
     start_rate: f64,
     rate_min: f64,
     /// The rate of each step, and whether it has passed.
-    steps: Vec<(f64, bool)>,
+    rates_and_outcomes: Vec<(f64, bool)>,
 }
 
 impl RateSearch {
     pub(super) fn new(start_rate: Option<f64>, step: Duration) -> Self {
         let rate_min = (STEP_RECORDS_MIN / step.as_secs_f64()).ceil();
-        Self { start_rate: start_rate.unwrap_or(START_RATE), rate_min, steps: Vec::new() }
+        Self { start_rate: start_rate.unwrap_or(START_RATE_DEFAULT), rate_min, rates_and_outcomes: Vec::new() }
     }
 
     pub(super) fn record_step(&mut self, rate: f64, has_passed: bool) {
-        self.steps.push((rate, has_passed));
+        self.rates_and_outcomes.push((rate, has_passed));
     }
 
     /// Returns the rate of the next step, or `None` if the search is complete.
     pub(super) fn next_rate(&self) -> Option<f64> {
-        let Some(&(last, _)) = self.steps.last() else { return Some(self.start_rate) };
-        let is_overload = self.lowest_failed().is_some_and(|failed| last > failed);
-        if self.count(last, false) > 0 && !self.is_decided(last) && !is_overload {
+        let Some(&(last, _)) = self.rates_and_outcomes.last() else { return Some(self.start_rate) };
+        let is_overload = self.lowest_failed_rate().is_some_and(|failed| last > failed);
+        if self.count_steps(last, false) > 0 && !self.is_outcome_confirmed(last) && !is_overload {
             return Some(last);
         }
-        // Near the start rate, the rate changes by a smaller factor, because the user's `--rate` is often close to the
-        // result.
+        // The rate is doubled or halved while it is near the start rate, and changes by a factor of 4 further away,
+        // because the user's `--rate` is often close to the result.
         let stride = if (0.4..2.5).contains(&(last / self.start_rate)) { 2.0 } else { 4.0 };
-        match (self.highest_passed(), self.lowest_failed()) {
+        match (self.highest_passed_rate(), self.lowest_failed_rate()) {
             (None, _) => {
-                let lowest = self.rates().fold(last, f64::min);
-                (lowest > self.rate_min).then(|| round(lowest / stride).max(self.rate_min))
+                let lowest = self.tried_rates().fold(last, f64::min);
+                (lowest > self.rate_min).then(|| round_to_three_digits(lowest / stride).max(self.rate_min))
             }
-            (Some(passed), None) if passed < RATE_MAX => Some(round(passed * stride).min(RATE_MAX)),
-            (Some(passed), Some(failed)) if failed > passed * PRECISION_FACTOR => Some(round((passed * failed).sqrt())),
-            (Some(passed), _) => (!self.is_decided(passed)).then_some(passed),
+            (Some(passed), None) if passed < RATE_MAX => Some(round_to_three_digits(passed * stride).min(RATE_MAX)),
+            (Some(passed), Some(failed)) if failed > passed * FINAL_RATE_RATIO_MAX => {
+                Some(round_to_three_digits((passed * failed).sqrt()))
+            }
+            (Some(passed), _) => (!self.is_outcome_confirmed(passed)).then_some(passed),
         }
     }
 
-    /// Returns the next multiple of the highest passing rate that is above every rate tried so far. A complete search
-    /// that has shown no bottleneck tries it, in order to saturate something.
-    pub(super) fn overload_rate(&self) -> Option<f64> {
-        let passed = self.highest_passed()?;
-        let highest_tried = self.rates().fold(passed, f64::max);
-        let rates = OVERLOAD_FACTORS.map(|times| round(passed * times).min(RATE_MAX));
-        rates.into_iter().find(|rate| *rate > highest_tried * PRECISION_FACTOR)
+    /// Returns the rate for an extra run that overloads the brokers in order to reveal the bottleneck: the first of
+    /// [`OVERLOAD_RATE_FACTORS`] times the highest passing rate that is clearly above every rate tried so far.
+    pub(super) fn next_overload_rate(&self) -> Option<f64> {
+        let passed = self.highest_passed_rate()?;
+        let highest_tried = self.tried_rates().fold(passed, f64::max);
+        let rates = OVERLOAD_RATE_FACTORS.map(|times| round_to_three_digits(passed * times).min(RATE_MAX));
+        rates.into_iter().find(|rate| *rate > highest_tried * FINAL_RATE_RATIO_MAX)
     }
 
     /// Returns the highest rate at which most steps have passed, and which is below every rate that has failed twice.
-    pub(super) fn highest_passed(&self) -> Option<f64> {
-        let failed = self.lowest_failed().unwrap_or(f64::INFINITY);
-        self.rates()
-            .filter(|rate| *rate < failed && self.count(*rate, true) > self.count(*rate, false))
+    pub(super) fn highest_passed_rate(&self) -> Option<f64> {
+        let failed = self.lowest_failed_rate().unwrap_or(f64::INFINITY);
+        self.tried_rates()
+            .filter(|rate| *rate < failed && self.count_steps(*rate, true) > self.count_steps(*rate, false))
             .reduce(f64::max)
     }
 
-    fn lowest_failed(&self) -> Option<f64> {
-        self.rates().filter(|rate| self.count(*rate, false) >= STEPS_TO_DECIDE).reduce(f64::min)
+    fn lowest_failed_rate(&self) -> Option<f64> {
+        self.tried_rates().filter(|rate| self.count_steps(*rate, false) >= CONFIRMING_STEPS).reduce(f64::min)
     }
 
-    fn is_decided(&self, rate: f64) -> bool {
-        self.count(rate, true).max(self.count(rate, false)) >= STEPS_TO_DECIDE
+    fn is_outcome_confirmed(&self, rate: f64) -> bool {
+        self.count_steps(rate, true).max(self.count_steps(rate, false)) >= CONFIRMING_STEPS
     }
 
-    fn count(&self, rate: f64, has_passed: bool) -> usize {
-        self.steps.iter().filter(|step| **step == (rate, has_passed)).count()
+    fn count_steps(&self, rate: f64, has_passed: bool) -> usize {
+        self.rates_and_outcomes.iter().filter(|step| **step == (rate, has_passed)).count()
     }
 
-    fn rates(&self) -> impl Iterator<Item = f64> {
-        self.steps.iter().map(|(rate, _)| *rate)
+    fn tried_rates(&self) -> impl Iterator<Item = f64> {
+        self.rates_and_outcomes.iter().map(|(rate, _)| *rate)
     }
 }
 
 /// Rounds a rate to three significant digits. It is formatted and parsed again, because arithmetic would leave
 /// floating-point noise in the printed rate.
-fn round(rate: f64) -> f64 {
+fn round_to_three_digits(rate: f64) -> f64 {
     format!("{rate:.2e}").parse().unwrap_or(rate)
 }
 
@@ -107,8 +111,8 @@ mod tests {
     fn searched(limit: f64, noisy: Option<usize>) -> RateSearch {
         let mut search = RateSearch::new(None, Duration::from_secs(10));
         while let Some(rate) = search.next_rate() {
-            search.record_step(rate, (rate <= limit) != (noisy == Some(search.steps.len())));
-            assert!(search.steps.len() < 50, "{:?}", search.steps);
+            search.record_step(rate, (rate <= limit) != (noisy == Some(search.rates_and_outcomes.len())));
+            assert!(search.rates_and_outcomes.len() < 50, "{:?}", search.rates_and_outcomes);
         }
         search
     }
@@ -116,10 +120,10 @@ mod tests {
     #[test]
     fn the_limit_is_found_whichever_step_is_noisy() {
         for limit in [12.0, 777.0, 10_000.0, 41_000.0, 333_333.0, 7e6] {
-            assert!(searched(limit, None).steps.len() <= 24, "{limit}");
+            assert!(searched(limit, None).rates_and_outcomes.len() <= 24, "{limit}");
             for noisy in 0..25 {
-                let found = searched(limit, Some(noisy)).highest_passed().unwrap();
-                assert!(found <= limit && found * PRECISION_FACTOR >= limit, "{found} for {limit}, step {noisy}");
+                let found = searched(limit, Some(noisy)).highest_passed_rate().unwrap();
+                assert!(found <= limit && found * FINAL_RATE_RATIO_MAX >= limit, "{found} for {limit}, step {noisy}");
             }
         }
     }
@@ -127,19 +131,19 @@ mod tests {
     #[test]
     fn two_overloads_follow_a_search_and_leave_its_answer() {
         let mut search = searched(19_900.0, None);
-        let answer = search.highest_passed().unwrap();
+        let answer = search.highest_passed_rate().unwrap();
         for (times, has_passed) in [(2.0, true), (4.0, false)] {
-            assert_eq!(search.overload_rate(), Some(answer * times));
+            assert_eq!(search.next_overload_rate(), Some(answer * times));
             search.record_step(answer * times, has_passed);
-            assert_eq!((search.next_rate(), search.highest_passed()), (None, Some(answer)));
+            assert_eq!((search.next_rate(), search.highest_passed_rate()), (None, Some(answer)));
         }
-        assert_eq!(search.overload_rate(), None);
+        assert_eq!(search.next_overload_rate(), None);
     }
 
     #[test]
     fn a_search_ends_if_every_rate_fails_or_passes() {
         let hopeless = searched(0.0, None);
-        assert_eq!((hopeless.highest_passed(), hopeless.lowest_failed()), (None, Some(10.0)));
-        assert_eq!(searched(f64::MAX, None).highest_passed(), Some(RATE_MAX));
+        assert_eq!((hopeless.highest_passed_rate(), hopeless.lowest_failed_rate()), (None, Some(10.0)));
+        assert_eq!(searched(f64::MAX, None).highest_passed_rate(), Some(RATE_MAX));
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::{FinishedRun, SearchResult, SweepCase, SweepResults, grouped};
+use super::{FinishedRun, SearchResult, SweepCase, SweepResults, group_by_key};
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Spread {
@@ -26,24 +26,25 @@ impl Spread {
 
 impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({} to {})", rounded(self.median), rounded(self.min), rounded(self.max))
+        write!(f, "{} ({} to {})", format_figure(self.median), format_figure(self.min), format_figure(self.max))
     }
 }
 
-/// The median and the range of the figures of one case that was run, or searched, several times.
+/// The median and the range of the figures over the repeats of one case (one target with one set of swept values). A
+/// repeat is a single run, or a whole search for the highest rate.
 #[derive(Serialize)]
 pub(crate) struct RepeatedCase {
     #[serde(flatten)]
     case: SweepCase,
     repeats: usize,
-    /// The spread of the rate. A search that has found no rate counts as 0.
+    /// The median and the range of the records per second. A search in which no rate has passed counts as 0.
     msgs_per_s: Option<Spread>,
     p50_ms: Option<Spread>,
     p99_ms: Option<Spread>,
 }
 
 impl RepeatedCase {
-    pub(crate) const ABOUT: &str = "The median of the repeats, and their lowest and highest value";
+    pub(crate) const TABLE_CAPTION: &str = "The median of the repeats, and their lowest and highest value";
 
     fn of_runs(runs: Vec<&FinishedRun>) -> Self {
         Self {
@@ -55,17 +56,17 @@ impl RepeatedCase {
         }
     }
 
-    fn of_answers(answers: Vec<&SearchResult>) -> Self {
+    fn of_searches(searches: Vec<&SearchResult>) -> Self {
         Self {
-            case: answers[0].case.clone(),
-            repeats: answers.len(),
-            msgs_per_s: Spread::of(answers.iter().map(|answer| answer.rate.unwrap_or(0.0))),
-            p50_ms: Spread::of(answers.iter().filter_map(|answer| answer.p50_ms)),
-            p99_ms: Spread::of(answers.iter().filter_map(|answer| answer.p99_ms)),
+            case: searches[0].case.clone(),
+            repeats: searches.len(),
+            msgs_per_s: Spread::of(searches.iter().map(|search| search.rate.unwrap_or(0.0))),
+            p50_ms: Spread::of(searches.iter().filter_map(|search| search.p50_ms)),
+            p99_ms: Spread::of(searches.iter().filter_map(|search| search.p99_ms)),
         }
     }
 
-    fn row(&self) -> Vec<String> {
+    fn table_row(&self) -> Vec<String> {
         let shown = |spread: Option<Spread>| spread.map_or_else(|| "-".to_owned(), |spread| spread.to_string());
         let mut row = vec![self.case.name_or("all"), self.repeats.to_string()];
         row.extend([self.msgs_per_s, self.p50_ms, self.p99_ms].map(shown));
@@ -74,11 +75,15 @@ impl RepeatedCase {
 }
 
 impl SweepResults {
-    /// Returns the spreads of the cases that were measured, or searched, more than once.
-    pub(super) fn repeated(&self) -> Vec<RepeatedCase> {
-        let mut all: Vec<RepeatedCase> = match self.answers.is_empty() {
-            true => self.cases().into_iter().map(RepeatedCase::of_runs).collect(),
-            false => grouped(&self.answers, |answer| &answer.case).into_iter().map(RepeatedCase::of_answers).collect(),
+    /// Returns the median and the range of the figures for each case that was run, or searched for its highest rate,
+    /// more than once.
+    pub(super) fn repeated_cases(&self) -> Vec<RepeatedCase> {
+        let mut all: Vec<RepeatedCase> = match self.search_results.is_empty() {
+            true => self.runs_by_case().into_iter().map(RepeatedCase::of_runs).collect(),
+            false => group_by_key(&self.search_results, |search| &search.case)
+                .into_iter()
+                .map(RepeatedCase::of_searches)
+                .collect(),
         };
         all.retain(|repeated| repeated.repeats > 1);
         all
@@ -86,16 +91,16 @@ impl SweepResults {
 
     /// Returns the rows of the table of repeated runs' medians and ranges, header first. `None` if nothing was
     /// repeated.
-    pub(crate) fn spread_rows(&self) -> Option<Vec<Vec<String>>> {
-        let mut rows = vec![["", "repeats", self.unit(), "p50 ms", "p99 ms"].map(str::to_owned).to_vec()];
-        rows.extend(self.repeated().iter().map(RepeatedCase::row));
+    pub(crate) fn repeats_table_rows(&self) -> Option<Vec<Vec<String>>> {
+        let mut rows = vec![["", "repeats", self.rate_unit(), "p50 ms", "p99 ms"].map(str::to_owned).to_vec()];
+        rows.extend(self.repeated_cases().iter().map(RepeatedCase::table_row));
         (rows.len() > 1).then_some(rows)
     }
 }
 
 /// Formats a number with about three significant digits, as many as the histograms have. Digits before the decimal
 /// point are never dropped.
-pub(crate) fn rounded(number: f64) -> String {
+pub(crate) fn format_figure(number: f64) -> String {
     match number {
         0.0 => "0".to_owned(),
         ..1.0 => format!("{number:.3}"),

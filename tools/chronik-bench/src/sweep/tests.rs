@@ -15,16 +15,16 @@ fn parse(line: &str) -> (Options, Vec<String>) {
 }
 
 fn steps(options: &Options, arguments: &[String]) -> Result<Vec<Options>> {
-    points(options, arguments)?.iter().map(|point| options_at(options, arguments, point)).collect()
+    swept_combinations(options, arguments)?.iter().map(|point| options_with(options, arguments, point)).collect()
 }
 
 /// Returns made-up results for a command line with `--target`, as from brokers that keep any rate.
 pub(crate) fn results(line: &str) -> SweepResults {
     let (options, arguments) = parse(line);
-    let points = points(&options, &arguments).unwrap();
+    let points = swept_combinations(&options, &arguments).unwrap();
     let run = |(step, cluster): (usize, usize)| {
         let swept = points[step % points.len()].clone();
-        let options = Options { partitions: Some(4), ..options_at(&options, &arguments, &swept).unwrap() };
+        let options = Options { partitions: Some(4), ..options_with(&options, &arguments, &swept).unwrap() };
         let msgs_per_s = options.rate().unwrap_or(12_345.6);
         let mut figures = Figures {
             msgs_per_s,
@@ -94,7 +94,7 @@ fn the_targets_take_turns_to_be_first() {
 
 #[test]
 fn the_setup_lists_what_all_runs_share() {
-    let setup = |line: &str| results(&format!("--target a=x:1 {line}")).setup().join(", ");
+    let setup = |line: &str| results(&format!("--target a=x:1 {line}")).common_settings().join(", ");
     assert_eq!(
         setup("--sweep rate=10,20"),
         "produce, open loop, client librdkafka, 30 s a run, 4 partitions, 256 B, acks all, linger 0 ms"
@@ -118,7 +118,7 @@ fn a_missed_rate_and_failures_are_troubles() {
 #[test]
 fn the_table_has_a_line_for_each_run() {
     for (targets, count) in [("--target a=x:1", 3), ("--target a=x:1 --target the-other=y:1", 5)] {
-        let table = table::text(&results(&format!("{targets} --sweep concurrency=1,256")));
+        let table = table::final_report(&results(&format!("{targets} --sweep concurrency=1,256")));
         let lines: Vec<&str> = table.lines().collect();
         assert_eq!(lines.len(), count);
         assert!(lines[2].contains("12,346") && lines[2].contains("0.250") && lines[2].contains(" - "));
@@ -130,7 +130,7 @@ fn the_table_has_a_line_for_each_run() {
 fn repeats_of_every_combination_have_their_spread() {
     let mut results = results("--target a=x:1 --sweep rate=100,200 --sweep acks=1,all --repeat 3");
     results.runs[1].figures.p99_ms = Some(90.0);
-    let rows = results.spread_rows().unwrap();
+    let rows = results.repeats_table_rows().unwrap();
     assert_eq!((results.runs.len(), rows.len()), (12, 5));
     assert_eq!([&rows[2][0], &rows[2][4]], ["--rate=200 --acks=1 on a", "4.00 (4.00 to 90.0)"]);
 }

@@ -21,13 +21,13 @@ use crate::wait;
 const VERSION_MAX: i16 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum At {
+pub(crate) enum OffsetKind {
     Start,
     /// The end offset: the first one that consumers cannot read yet.
     End,
 }
 
-impl At {
+impl OffsetKind {
     /// The timestamp that requests this offset in ListOffsets.
     fn timestamp(self) -> i64 {
         match self {
@@ -38,10 +38,10 @@ impl At {
 }
 
 /// Returns the start or end offset of each partition. Waits until all leaders answer.
-pub(crate) fn offsets(options: &Options, topics: &Topics, at: At) -> Result<Vec<i64>> {
+pub(crate) fn offsets(options: &Options, topics: &Topics, kind: OffsetKind) -> Result<Vec<i64>> {
     let mut topics = topics.clone();
     wait::until(&format!("topic {} has partitions whose leaders do not answer for them", options.topic), || {
-        let offsets = ask_leaders(options, &topics, at)?;
+        let offsets = ask_leaders_once(options, &topics, kind)?;
         if offsets.is_none()
             && let Some(found) =
                 lookup(&mut bootstrap(options)?, &topics.names, false)?.filter(Topics::all_have_leaders)
@@ -55,14 +55,14 @@ pub(crate) fn offsets(options: &Options, topics: &Topics, at: At) -> Result<Vec<
 
 /// Asks each leader once. Returns `None` if one of them does not lead its partition at the moment, or cannot be
 /// reached.
-fn ask_leaders(options: &Options, topics: &Topics, at: At) -> Result<Option<Vec<i64>>> {
+fn ask_leaders_once(options: &Options, topics: &Topics, kind: OffsetKind) -> Result<Option<Vec<i64>>> {
     let mut offsets = BTreeMap::new();
     for broker in topics.leaders.iter().collect::<BTreeSet<_>>() {
         let address = topics.brokers.get(broker).context("a leader without an address")?;
         // The leader may have been killed. The next lookup then names another one.
         let Ok(mut wire) = connect(address, &options.login()) else { return Ok(None) };
-        let response = wire.call(&request(topics, *broker, at), VERSION_MAX)?;
-        if !collect(topics, &response, &mut offsets)? {
+        let response = wire.call(&list_offsets_request(topics, *broker, kind), VERSION_MAX)?;
+        if !add_response_offsets(topics, &response, &mut offsets)? {
             return Ok(None);
         }
     }
@@ -70,13 +70,13 @@ fn ask_leaders(options: &Options, topics: &Topics, at: At) -> Result<Option<Vec<
     in_order.context("ListOffsets: a partition is missing in the answer").map(Some)
 }
 
-fn request(topics: &Topics, broker: i32, at: At) -> ListOffsetsRequest {
+fn list_offsets_request(topics: &Topics, broker: i32, kind: OffsetKind) -> ListOffsetsRequest {
     let led = (0..).zip(&topics.leaders).filter(|(_, leader)| **leader == broker);
     let partition = |index, _| {
         ListOffsetsPartition::default()
             .with_partition_index(index)
             .with_current_leader_epoch(-1)
-            .with_timestamp(at.timestamp())
+            .with_timestamp(kind.timestamp())
     };
     let topic =
         |(name, partitions)| ListOffsetsTopic::default().with_name(topic_name(name)).with_partitions(partitions);
@@ -85,7 +85,11 @@ fn request(topics: &Topics, broker: i32, at: At) -> ListOffsetsRequest {
 }
 
 /// Adds the offsets in a response. Returns false if a partition reports a temporary error.
-fn collect(topics: &Topics, response: &ListOffsetsResponse, offsets: &mut BTreeMap<u32, i64>) -> Result<bool> {
+fn add_response_offsets(
+    topics: &Topics,
+    response: &ListOffsetsResponse,
+    offsets: &mut BTreeMap<u32, i64>,
+) -> Result<bool> {
     for (name, partition) in
         response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (&topic.name, it)))
     {
@@ -120,15 +124,15 @@ mod tests {
     #[test]
     fn a_broker_that_does_not_lead_yet_is_asked_again() {
         let mut offsets = BTreeMap::new();
-        assert!(!collect(&topics(), &response(6), &mut offsets).unwrap());
-        assert!(collect(&topics(), &response(0), &mut offsets).unwrap());
+        assert!(!add_response_offsets(&topics(), &response(6), &mut offsets).unwrap());
+        assert!(add_response_offsets(&topics(), &response(0), &mut offsets).unwrap());
         assert_eq!(offsets[&3], 70);
-        assert!(collect(&topics(), &response(29), &mut offsets).is_err());
+        assert!(add_response_offsets(&topics(), &response(29), &mut offsets).is_err());
     }
 
     #[test]
     fn each_leader_is_asked_for_what_it_leads() {
-        let request = request(&topics(), 1, At::Start);
+        let request = list_offsets_request(&topics(), 1, OffsetKind::Start);
         let asked: Vec<(i32, i64)> =
             request.topics[0].partitions.iter().map(|p| (p.partition_index, p.timestamp)).collect();
         assert_eq!(asked, [(0, -2), (2, -2)]);

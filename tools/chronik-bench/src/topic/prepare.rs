@@ -14,25 +14,26 @@ use kafka_client::wire::{Wire, address, error_name};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
-use super::{At, Topics, lookup, metadata, offsets};
+use super::{OffsetKind, Topics, lookup, metadata, offsets};
 use crate::client::{bootstrap, connect, explain};
 use crate::options::{Mode, Options, PARTITIONS_DEFAULT, Pair, TOPIC_DEFAULT};
 use crate::{interrupt, wait};
 
-/// From version 4 on, the broker can choose the replication factor.
-const CREATE_VERSION_MAX: i16 = 5;
-/// Up to version 5, topics are deleted by name alone.
-const DELETE_VERSION_MAX: i16 = 5;
-const CONFIGS_VERSION_MAX: i16 = 4;
-const TOPIC_RESOURCE: i8 = 2;
-const REMEDY: &str = "use another --topic, or --delete-topic on the run before";
+/// The highest version of CreateTopics that is sent. It must be at least 4, from which on the broker can choose the
+/// replication factor.
+const CREATE_TOPICS_VERSION_MAX: i16 = 5;
+/// The highest version of DeleteTopics that is sent. It is the last one that lists topics by name alone.
+const DELETE_TOPICS_VERSION_MAX: i16 = 5;
+const DESCRIBE_CONFIGS_VERSION_MAX: i16 = 4;
+const TOPIC_RESOURCE_TYPE: i8 = 2;
+const MISMATCH_ADVICE: &str = "use another --topic, or --delete-topic on the run before";
 
 /// Creates the run's missing topics, checks the existing ones, and returns once every partition has a leader that
-/// serves it. The names of the topics that it creates are added to `created`, even if it fails later.
-pub(crate) fn prepare(options: &Options, created: &mut Vec<String>) -> Result<Topics> {
+/// serves it. The names of the topics that it creates are added to `created_topics`, even if it fails later.
+pub(crate) fn prepare(options: &Options, created_topics: &mut Vec<String>) -> Result<Topics> {
     let names = options.topic_names();
     let mut wire = bootstrap(options)?;
-    let missing = missing(&mut wire, &names).map_err(|error| explain(error, options))?;
+    let missing = missing_topics(&mut wire, &names).map_err(|error| explain(error, options))?;
     confirm_deletion(&Vec::from_iter(names.iter().filter(|name| !missing.contains(name))), options)?;
     let auto_create = !wire.versions().contains_key(&(ApiKey::CreateTopics as i16));
     if let Some(name) = missing.first() {
@@ -42,35 +43,36 @@ pub(crate) fn prepare(options: &Options, created: &mut Vec<String>) -> Result<To
     for name in missing.into_iter().filter(|_| !auto_create) {
         interrupt::check()?;
         if create(&mut wire, &name, options)? {
-            created.push(name);
+            created_topics.push(name);
         }
     }
     let topics = wait::until(&format!("topic {} has partitions without a leader", options.topic), || {
         Ok(lookup(&mut wire, &names, auto_create)?.filter(Topics::all_have_leaders))
     })?;
-    check_layout(&topics, options)?;
-    for name in names.iter().filter(|name| !created.contains(name) && !options.topic_config.is_empty()) {
+    check_partitions_and_replicas(&topics, options)?;
+    for name in names.iter().filter(|name| !created_topics.contains(name) && !options.topic_config.is_empty()) {
         check_configs(&mut wire, name, &options.topic_config)?;
     }
-    // Compaction is checked only for a run with keys, because a compacted topic refuses records without keys.
+    // An audit needs topics without compaction. Only a run with keys is checked, because a compacted topic would refuse
+    // records without keys anyway.
     for name in names.iter().filter(|_| options.audit && options.keys.is_some()) {
         ensure!(
-            !configs(&mut wire, name)?.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
+            !describe_configs(&mut wire, name)?.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
             "--audit needs topics without compaction: it would count the records that {name} removes as lost"
         );
     }
-    offsets(options, &topics, At::End)?;
+    offsets(options, &topics, OffsetKind::End)?;
     Ok(topics)
 }
 
-fn missing(wire: &mut Wire, names: &[String]) -> Result<Vec<String>> {
+fn missing_topics(wire: &mut Wire, names: &[String]) -> Result<Vec<String>> {
     let mut topics = metadata(wire, names, false)?.topics;
     topics.retain(|topic| topic.error_code == ResponseError::UnknownTopicOrPartition.code());
     Ok(topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect())
 }
 
-/// Warns before `--delete-topic` deletes a topic that already exists, and on a terminal asks for confirmation. Scripts
-/// rely on the flag without a question, so they get only the warning.
+/// Warns before `--delete-topic` deletes a topic that already exists, and on a terminal asks for confirmation. Without
+/// a terminal it only warns, so that scripts are not blocked.
 fn confirm_deletion(existing: &[&String], options: &Options) -> Result<()> {
     if existing.is_empty() || !options.delete_topic || options.topic == TOPIC_DEFAULT {
         return Ok(());
@@ -97,42 +99,46 @@ fn create(wire: &mut Wire, name: &str, options: &Options) -> Result<bool> {
     let partitions = options.partitions.unwrap_or(PARTITIONS_DEFAULT);
     let request = requests::create_topic(name, partitions, options.replication_factor, &configs);
     wait::until(&format!("cannot create topic {name}: the cluster has no controller"), || {
-        let result = kafka_client::cluster::only(wire.call(&request, CREATE_VERSION_MAX)?.topics)?;
+        let result = kafka_client::cluster::only(wire.call(&request, CREATE_TOPICS_VERSION_MAX)?.topics)?;
         match ResponseError::try_from_code(result.error_code) {
             None => Ok(Some(true)),
             Some(ResponseError::TopicAlreadyExists) => Ok(Some(false)),
-            Some(ResponseError::NotController) => move_to_controller(wire, options).map(|()| None),
+            Some(ResponseError::NotController) => reconnect_to_controller(wire, options).map(|()| None),
             Some(error) => bail!("cannot create topic {name}: {error} {}", result.error_message.unwrap_or_default()),
         }
     })
 }
 
-fn check_layout(topics: &Topics, options: &Options) -> Result<()> {
+fn check_partitions_and_replicas(topics: &Topics, options: &Options) -> Result<()> {
     let name = &topics.names[0];
     let has = topics.partitions_per_topic();
     let wanted = options.partitions.map_or(has, i32::unsigned_abs);
-    ensure!(has == wanted, "topic {name} has {has} partitions, not {wanted}: {REMEDY}");
+    ensure!(has == wanted, "topic {name} has {has} partitions, not {wanted}: {MISMATCH_ADVICE}");
     let has = topics.replication_factor;
     let wanted = options.replication_factor;
-    ensure!([has, -1].contains(&wanted), "topic {name} has the replication factor {has}, not {wanted}: {REMEDY}");
+    ensure!(
+        [has, -1].contains(&wanted),
+        "topic {name} has the replication factor {has}, not {wanted}: {MISMATCH_ADVICE}"
+    );
     options.check_partitions(topics.partitions_per_topic())
 }
 
-fn configs(wire: &mut Wire, topic: &str) -> Result<BTreeMap<String, String>> {
-    let response = wire.call(&requests::describe_configs((TOPIC_RESOURCE, topic), None), CONFIGS_VERSION_MAX)?;
+fn describe_configs(wire: &mut Wire, topic: &str) -> Result<BTreeMap<String, String>> {
+    let response =
+        wire.call(&requests::describe_configs((TOPIC_RESOURCE_TYPE, topic), None), DESCRIBE_CONFIGS_VERSION_MAX)?;
     let result = kafka_client::cluster::only(response.results)?;
     kafka_client::check(&format!("cannot check the configs of topic {topic}"), result.error_code, None)?;
     Ok(result.configs.into_iter().filter_map(|it| Some((it.name.to_string(), it.value?.to_string()))).collect())
 }
 
 fn check_configs(wire: &mut Wire, topic: &str, wanted: &[Pair]) -> Result<()> {
-    let configs = configs(wire, topic)?;
+    let configs = describe_configs(wire, topic)?;
     let normalised = |value: &str| value.replace(' ', "").trim_end_matches(".0").to_lowercase();
     for Pair { name, value } in wanted {
         match configs.get(name) {
             Some(has) if normalised(has) == normalised(value) => {}
-            Some(has) => bail!("topic {topic} has {name}={has}, not {value}: {REMEDY}"),
-            None => bail!("topic {topic} does not have the config {name}: {REMEDY}"),
+            Some(has) => bail!("topic {topic} has {name}={has}, not {value}: {MISMATCH_ADVICE}"),
+            None => bail!("topic {topic} does not have the config {name}: {MISMATCH_ADVICE}"),
         }
     }
     Ok(())
@@ -142,23 +148,24 @@ fn check_configs(wire: &mut Wire, topic: &str, wanted: &[Pair]) -> Result<()> {
 pub(crate) fn delete(options: &Options, names: &[String]) -> Result<()> {
     let Some(first) = names.first() else { return Ok(()) };
     let mut wire = bootstrap(options)?;
-    move_to_controller(&mut wire, options)?;
+    reconnect_to_controller(&mut wire, options)?;
     let request = requests::delete_topic(first).with_topic_names(names.iter().map(|it| topic_name(it)).collect());
-    for result in wire.call(&request, DELETE_VERSION_MAX)?.responses {
+    for result in wire.call(&request, DELETE_TOPICS_VERSION_MAX)?.responses {
         let name = result.name.unwrap_or_default();
         // Another load generator may have deleted a shared topic first.
         let is_gone = [0, ResponseError::UnknownTopicOrPartition.code()].contains(&result.error_code);
         ensure!(is_gone, "cannot delete topic {}: {}", name.as_str(), error_name(result.error_code));
     }
-    // The next run asks the bootstrap server, which may learn of the deletion later than the controller.
+    // The deletion is awaited on the bootstrap server, because the next run looks the topic up there, and that broker
+    // may learn of the deletion later than the controller.
     let mut wire = bootstrap(options)?;
     wait::until(&format!("topic {first} is still there after its deletion"), || {
-        Ok((interrupt::is_requested() || missing(&mut wire, names)?.len() == names.len()).then_some(()))
+        Ok((interrupt::is_requested() || missing_topics(&mut wire, names)?.len() == names.len()).then_some(()))
     })
 }
 
 /// Replaces `wire` with a connection to the controller. Keeps it if the metadata names no controller.
-fn move_to_controller(wire: &mut Wire, options: &Options) -> Result<()> {
+fn reconnect_to_controller(wire: &mut Wire, options: &Options) -> Result<()> {
     let metadata = metadata(wire, &[], false)?;
     if let Some(broker) = metadata.brokers.iter().find(|broker| broker.node_id == metadata.controller_id) {
         *wire = connect(&address(&broker.host, broker.port), &options.login())?;

@@ -103,7 +103,7 @@ impl Membership {
 
     fn join(&mut self, brokers: &mut Brokers) -> Result<OffsetRanges> {
         let topics = &self.plan.topics;
-        let address = group::coordinator(&self.member, &mut brokers.connect_to_any()?)?;
+        let address = group::coordinator_address(&self.member, &mut brokers.connect_to_any()?)?;
         let mut wire = connect(&address, &self.plan.options.login())?;
         group::send_join(&self.member, &mut wire, topics, SESSION_TIMEOUT_MS)?;
         group::send_sync_when_joined(&mut self.member, &mut wire, topics)?;
@@ -123,7 +123,7 @@ impl Membership {
         let mut connection = match self.coordinator.take() {
             Some(connection) => connection,
             None => {
-                let address = group::coordinator(&self.member, &mut brokers.connect_to_any()?)?;
+                let address = group::coordinator_address(&self.member, &mut brokers.connect_to_any()?)?;
                 brokers.connect_to(&address)?
             }
         };
@@ -166,7 +166,8 @@ impl Membership {
     /// Leaves the group, and returns the number of commits that the member has sent.
     pub(super) fn leave(self, brokers: &mut Brokers) -> u64 {
         if let Some(request) = self.member.leave_request() {
-            let address = brokers.connect_to_any().and_then(|mut wire| group::coordinator(&self.member, &mut wire));
+            let address =
+                brokers.connect_to_any().and_then(|mut wire| group::coordinator_address(&self.member, &mut wire));
             // A failure to leave is ignored: the coordinator removes the member when its session expires.
             let _ = address.and_then(|it| connect(&it, &self.plan.options.login())?.call(&request, LEAVE_VERSION_MAX));
         }
