@@ -22,8 +22,8 @@ pub fn options(text: &str) -> Result<BTreeMap<String, String>, &'static str> {
     if rest.is_empty() { Ok(options) } else { Err("text follows the semicolon; a client has one login module") }
 }
 
-/// Returns the JAAS entry `text` with its `keyTab` and `ticketCache` paths replaced by `replace_path`. Returns `None` if no
-/// path has changed, or if `text` is not valid.
+/// Returns the JAAS entry `text` with its `keyTab` and `ticketCache` paths replaced by `replace_path`. Returns `None`
+/// if no path has changed, or if `text` is not valid.
 pub(crate) fn with_replaced_paths(text: &str, replace_path: impl Fn(&str) -> Option<PathBuf>) -> Option<String> {
     let given = options(text).ok()?;
     let mut changed = given.clone();

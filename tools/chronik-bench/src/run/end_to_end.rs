@@ -119,8 +119,8 @@ impl Receivers {
         self.shared.recorders.get_or_init(|| (0..count).map(|_| SharedRecorder::new(window)).collect())
     }
 
-    /// Waits until each group has received `acknowledged_records` records, or no more arrive. Returns how many the slowest
-    /// group still lacks.
+    /// Waits until each group has received `acknowledged_records` records, or no more arrive. Returns how many the
+    /// slowest group still lacks.
     pub(super) fn await_records(&self, acknowledged_records: u64) -> Result<u64> {
         let mut missing = u64::MAX;
         let mut progressed_at = Instant::now();

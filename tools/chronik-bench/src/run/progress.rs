@@ -77,8 +77,8 @@ impl ProgressLine {
         }
     }
 
-    /// Takes the responses since `last_sample_ns` from all recorders, adds them to the first recorder's timeline, and returns
-    /// them as one interval.
+    /// Takes the responses since `last_sample_ns` from all recorders, adds them to the first recorder's timeline, and
+    /// returns them as one interval.
     fn collect_interval(&self, now_ns: u64, last_sample_ns: u64) -> Interval {
         let length_s = now_ns.saturating_sub(last_sample_ns).max(1) as f64 / 1e9;
         let mut latency = Latency::coarse();

@@ -63,7 +63,8 @@ fn rebalance_all(
     Ok(now_ns())
 }
 
-/// Runs one rebalance, which the member at the index `initiator` begins. Returns the time at which the last member joined.
+/// Runs one rebalance, which the member at the index `initiator` begins. Returns the time at which the last member
+/// joined.
 fn rebalance(members: &mut [(Member, Wire)], initiator: usize, topic: &Topics) -> Result<u64> {
     interrupt::check()?;
     let (member, wire) = &mut members[initiator];

@@ -54,8 +54,8 @@ fn wrapped(indent: &str, sentence: &str, width: usize) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Formats a table with ever shorter names until it fits into `width`. The argument of `format_table` is the most characters
-/// that a name may have.
+/// Formats a table with ever shorter names until it fits into `width`. The argument of `format_table` is the most
+/// characters that a name may have.
 fn table_within_width(width: usize, format_table: impl Fn(usize) -> String) -> String {
     let mut attempts = (SHORTENED_NAME_CHARS_MIN..=width).rev().step_by(4).map(&format_table);
     let fitting = attempts.find(|text| text.lines().all(|line| line.chars().count() <= width));
