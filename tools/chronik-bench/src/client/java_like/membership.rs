@@ -103,7 +103,7 @@ impl Membership {
 
     fn join(&mut self, cluster: &mut ClusterMetadata) -> Result<OffsetRanges> {
         let topics = &self.plan.topics;
-        let address = group::coordinator(&self.member, &mut cluster.connect_to_any_broker()?)?;
+        let address = group::coordinator_address(&self.member, &mut cluster.connect_to_any_broker()?)?;
         let mut wire = connect(&address, &self.plan.options.login())?;
         group::send_join(&self.member, &mut wire, topics, SESSION_TIMEOUT_MS)?;
         group::send_sync_when_joined(&mut self.member, &mut wire, topics)?;
@@ -128,7 +128,7 @@ impl Membership {
         let mut connection = match self.coordinator.take() {
             Some(connection) => connection,
             None => {
-                let address = group::coordinator(&self.member, &mut cluster.connect_to_any_broker()?)?;
+                let address = group::coordinator_address(&self.member, &mut cluster.connect_to_any_broker()?)?;
                 cluster.connect_to(&address)?
             }
         };
@@ -177,7 +177,7 @@ impl Membership {
     pub(super) fn leave(self, cluster: &mut ClusterMetadata) {
         if let Some(request) = self.member.leave_request() {
             let address =
-                cluster.connect_to_any_broker().and_then(|mut wire| group::coordinator(&self.member, &mut wire));
+                cluster.connect_to_any_broker().and_then(|mut wire| group::coordinator_address(&self.member, &mut wire));
             // A failure to leave is ignored: the coordinator removes the member when its session expires.
             let _ = address
                 .and_then(|it| connect(&it, &self.plan.options.login())?.call(&request, LEAVE_GROUP_VERSION_MAX));
