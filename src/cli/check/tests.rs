@@ -106,9 +106,10 @@ fn a_good_machine_is_ready() {
 
 #[test]
 fn a_missing_io_uring_fails_only_where_it_is_required() {
-    let missing = |is_crowded_out, broker_pid| {
+    let missing = |others_hold_locked_memory, broker_pid| {
         move |facts: &mut Facts| {
-            facts.host.io_uring = IoUring::Missing(NoIoUring { cause: "why".into(), remedy: "how", is_crowded_out });
+            facts.host.io_uring =
+                IoUring::Missing(NoIoUring { cause: "why".into(), remedy: "how", others_hold_locked_memory });
             dir(facts).broker_pid = broker_pid;
         }
     };

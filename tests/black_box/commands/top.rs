@@ -57,7 +57,7 @@ fn a_long_pause_counts_while_it_passes() {
     run(&broker, "quota set producer_byte_rate=1kB --client-id greedy", "");
     let mut greedy = Wire::connect_as(&broker.bootstrap(), "greedy");
     greedy.produce("t", 0, 1, batch(&[&vec![0; 500_000]]));
-    eventually(LIMIT, "it has paused", || load(&broker).counters?.throttled_ns.remove("greedy"));
+    eventually(LIMIT, "it has paused", || load(&broker).counters?.throttled_ns_by_client_id.remove("greedy"));
     let first = &top(&broker, "--json --sort throttled -n 1", 0)["clients"][0];
     let paused = first["throttled_seconds"].as_f64().unwrap();
     assert!(first["client_id"] == "greedy" && paused > 0.0 && paused < 2.0, "{first}");

@@ -17,7 +17,7 @@ mod tests;
 use regex::Regex;
 use regex_syntax::hir::Look;
 
-use java::{Case, Part, compile, parse_replacement, replace};
+use java::{CaseConversion, TemplatePart, compile_partial_and_whole, parse_replacement, replace};
 
 #[derive(Clone, Debug)]
 pub struct Rules(Vec<Rule>);
@@ -28,14 +28,14 @@ enum Rule {
     Replace {
         whole: Regex,
         pattern: Regex,
-        replacement: Vec<Part>,
-        case: Case,
+        replacement: Vec<TemplatePart>,
+        case: CaseConversion,
         ignores_case: bool,
-        foreign_construct: Option<&'static str>,
+        incompatible_construct: Option<&'static str>,
     },
 }
 
-const SYNTAX: &str = "write DEFAULT or RULE:pattern/replacement/, perhaps followed by L or U, and \\/ for a slash";
+const SYNTAX_HINT: &str = "write DEFAULT or RULE:pattern/replacement/, perhaps followed by L or U, and \\/ for a slash";
 
 impl Rules {
     /// No rule at all means `DEFAULT`.
@@ -55,14 +55,14 @@ impl Rules {
 
     /// Returns a warning if a rule may give other user names than its author expects.
     pub fn doubt(&self) -> Option<String> {
-        self.warning_about_java_syntax().or_else(|| self.warning_about_anchors())
+        self.warning_about_java_syntax().or_else(|| self.warning_about_missing_anchors())
     }
 
     /// Returns a warning if a rule's pattern means something else here than in Java. Such a rule is not refused,
     /// because existing ACLs may rely on the names that it gives here.
     fn warning_about_java_syntax(&self) -> Option<String> {
         self.0.iter().zip(1..).find_map(|(rule, number)| match rule {
-            Rule::Replace { foreign_construct: Some(construct), .. } => Some(format!(
+            Rule::Replace { incompatible_construct: Some(construct), .. } => Some(format!(
                 "ssl.principal.mapping.rules: rule {number} has {construct}, so it may admit other subjects and give \
                  other user names than in Kafka; write the pattern without that"
             )),
@@ -70,7 +70,7 @@ impl Rules {
         })
     }
 
-    fn warning_about_anchors(&self) -> Option<String> {
+    fn warning_about_missing_anchors(&self) -> Option<String> {
         let is_loose = |rule: &Rule| matches!(rule, Rule::Replace { pattern, .. } if !is_anchored(pattern.as_str()));
         let number = self.0.iter().position(is_loose)? + 1;
         Some(format!(
@@ -79,11 +79,12 @@ impl Rules {
         ))
     }
 
-    /// `None` if no rule matches, or if the name would have control characters. Only an empty subject may give an
-    /// empty name. A subject is also refused if a rule with `(?i)` could mistake one of its letters for s or k.
+    /// Maps the subject of a certificate to a user name. Returns `None` if no rule matches, if the name has control
+    /// characters, or if the name is empty although the subject is not. If a rule has `(?i)`, it also returns `None`
+    /// for a subject with a long s or a Kelvin sign, which that rule could mistake for s or k.
     pub fn apply(&self, subject: &str) -> Option<String> {
         let ignores_case = |rule: &Rule| matches!(rule, Rule::Replace { ignores_case: true, .. });
-        if self.0.iter().any(ignores_case) && subject.contains(java::FOLDED_INTO_ASCII) {
+        if self.0.iter().any(ignores_case) && subject.contains(java::CASE_FOLDED_TO_ASCII) {
             return None;
         }
         let name = self.0.iter().find_map(|rule| rule.apply(subject))?;
@@ -96,17 +97,17 @@ impl Rule {
     fn parse(text: &str) -> Result<(Rule, &str), String> {
         let Some(rest) = text.strip_prefix("RULE:") else {
             let (word, rest) = text.split_once(',').unwrap_or((text, ""));
-            return if word.trim_end() == "DEFAULT" { Ok((Rule::Default, rest)) } else { Err(SYNTAX.into()) };
+            return if word.trim_end() == "DEFAULT" { Ok((Rule::Default, rest)) } else { Err(SYNTAX_HINT.into()) };
         };
-        let (pattern, rest) = split_at_slash(rest).ok_or(SYNTAX)?;
-        let (replacement, rest) = split_at_slash(rest).ok_or(SYNTAX)?;
+        let (pattern, rest) = split_at_slash(rest).ok_or(SYNTAX_HINT)?;
+        let (replacement, rest) = split_at_slash(rest).ok_or(SYNTAX_HINT)?;
         let (flag, rest) = rest.split_once(',').unwrap_or((rest, ""));
-        let case = Case::of_flag(flag.trim_end()).ok_or(SYNTAX)?;
-        let foreign_construct = java::foreign_construct(pattern);
+        let case = CaseConversion::of_flag(flag.trim_end()).ok_or(SYNTAX_HINT)?;
+        let incompatible_construct = java::incompatible_construct(pattern);
         let ignores_case = java::has_flag(pattern, 'i');
-        let (pattern, whole) = compile(pattern)?;
+        let (pattern, whole) = compile_partial_and_whole(pattern)?;
         let replacement = parse_replacement(replacement, &pattern)?;
-        Ok((Rule::Replace { whole, pattern, replacement, case, ignores_case, foreign_construct }, rest))
+        Ok((Rule::Replace { whole, pattern, replacement, case, ignores_case, incompatible_construct }, rest))
     }
 
     fn apply(&self, subject: &str) -> Option<String> {

@@ -23,7 +23,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::credential::ScramHash;
 use crate::settings::{Mechanism, OAuth};
-use gssapi::{Negotiation, Tickets};
+use gssapi::{LayerNegotiation, TicketVerifier};
 
 pub const USER_NAME_BYTES_MAX: usize = 1024;
 
@@ -32,7 +32,7 @@ pub struct Known<'a> {
     pub users: &'a dyn Users,
     pub passwords: &'a Passwords,
     pub tokens: Option<(&'a OAuth, &'a KeySet)>,
-    pub tickets: Option<&'a dyn Tickets>,
+    pub tickets: Option<&'a dyn TicketVerifier>,
     pub now_ms: i64,
 }
 
@@ -70,7 +70,7 @@ enum State {
     ScramFinal(Box<scram::Challenged>),
     Token,
     Ticket,
-    Negotiating(Negotiation),
+    Negotiating(LayerNegotiation),
     Ended,
 }
 
@@ -139,12 +139,12 @@ impl Exchange {
                 Ok(Step::Failed { user: None, reason: refusal.reason, notice: Some(oauth_bearer::INVALID_TOKEN) })
             }),
             State::Ticket => {
-                let (negotiation, challenge) = Negotiation::begin(token, tickets?)?;
+                let (negotiation, challenge) = LayerNegotiation::begin(token, tickets?)?;
                 self.state = State::Negotiating(negotiation);
                 Ok(Step::Challenge(challenge))
             }
             State::Negotiating(mut negotiation) => {
-                let Some(offer) = negotiation.take_offer() else { return negotiation.finish(token, tickets?) };
+                let Some(offer) = negotiation.take_unsent_offer() else { return negotiation.finish(token, tickets?) };
                 self.state = State::Negotiating(negotiation);
                 Ok(Step::Challenge(offer))
             }

@@ -35,7 +35,8 @@ pub const IMPORT_TAG: i32 = 10_100;
 pub const STORED_KEYS_TAG: i32 = 10_110;
 /// DescribeCluster: a [`lag::Question`] and its [`lag::Answer`], in JSON.
 pub const LAG_TAG: i32 = 10_170;
-/// DescribeCluster: a [`load::Question`] and its [`load::Answer`], in JSON.
+/// The tag of the field that carries a [`load::Question`] in a DescribeCluster request, and the [`load::Answer`] in the
+/// response. Both are JSON.
 pub const LOAD_TAG: i32 = 10_180;
 /// DescribeCluster: the balancer's report, in JSON.
 pub const BALANCE_TAG: i32 = 17_224;

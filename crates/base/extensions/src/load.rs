@@ -14,14 +14,15 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 pub use busiest::{Busiest, Client, ClientRates, Order, ROWS_MAX, Selection, ShardRates, TopicRates, Usage};
-pub use counters::{Counters, CpuQuota, Follower, Processors, Shard, Stages, Times, machine_id};
+pub use counters::{Counters, CpuQuota, FollowerCounters, ProcessorTimes, Shard, StageLatencies, Times, machine_id};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Question {
-    /// Whether to include [`Answer::counters`]. They are cheap enough to ask for each second.
-    pub counters: bool,
-    /// Asks for [`Answer::busiest`].
+    /// Whether to include [`Answer::counters`]. A client may ask for them every second, because they are cheap to read.
+    #[serde(rename = "counters")]
+    pub wants_counters: bool,
+    /// If set, the answer includes [`Answer::busiest`], sorted and limited by this selection.
     pub busiest: Option<Selection>,
 }
 

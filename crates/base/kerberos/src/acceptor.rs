@@ -9,7 +9,7 @@ use std::{env, fs};
 
 use auth::misplaced::shown;
 use auth::principal::kerberos::NameRules;
-use auth::sasl::gssapi::{AcceptedTicket, TicketRefusal, Tickets};
+use auth::sasl::gssapi::{AcceptedTicket, TicketRefusal, TicketVerifier};
 use auth::settings::Kerberos;
 use rustix::fs::{Access, access};
 use rustix::process::geteuid;
@@ -20,8 +20,8 @@ use crate::gss::{Context, Credential, CredentialUsage, Defaults, Name};
 pub struct Acceptor {
     credential: Credential,
     keytab: PathBuf,
-    service: String,
-    rules: NameRules,
+    service_name: String,
+    name_rules: NameRules,
     default_realm: Option<String>,
 }
 
@@ -35,7 +35,8 @@ impl Acceptor {
         let default_keytab = defaults.keytab.trim_start_matches("WRFILE:").trim_start_matches("FILE:");
         let keytab = keytab.as_ref().map_or_else(|| default_keytab.into(), |file| file.path.clone());
         check_readable(&keytab)?;
-        let credential = Name::of_service(service).and_then(|name| acquire(&keytab, &name)).map_err(|error| {
+        let acquired = Name::of_service(service).and_then(|name| acquire_service_credential(&keytab, &name));
+        let credential = acquired.map_err(|error| {
             format!(
                 "the keytab {} has no key for {service}/HOST: {error}; compare `klist -k` with sasl.kerberos.service.name",
                 shown(&keytab)
@@ -47,26 +48,32 @@ impl Acceptor {
                         krb5.conf, or write sasl.kerberos.principal.to.local.rules"
                 .into());
         }
-        Ok(Acceptor { credential, keytab, service: service.clone(), rules, default_realm: defaults.realm })
+        Ok(Acceptor {
+            credential,
+            keytab,
+            service_name: service.clone(),
+            name_rules: rules,
+            default_realm: defaults.realm,
+        })
     }
 
     pub fn keytab(&self) -> &Path {
         &self.keytab
     }
 
-    /// Returns warnings about what will probably keep clients from logging in if they reach the broker as `host`. Each
-    /// ends with a remedy.
-    pub fn doubts(&self, host: &str) -> Vec<String> {
-        let Acceptor { service, keytab, .. } = self;
-        let mut doubts = Vec::new();
-        if Name::of_exact_host(service, host).and_then(|name| acquire(keytab, &name)).is_err() {
+    /// Returns a warning for each flaw of the Kerberos setup that will probably make logins fail, given that clients
+    /// connect to the broker as `host`. Each warning ends with a remedy.
+    pub fn setup_warnings(&self, host: &str) -> Vec<String> {
+        let Acceptor { service_name: service, keytab, .. } = self;
+        let mut warnings = Vec::new();
+        if Name::of_exact_host(service, host).and_then(|name| acquire_service_credential(keytab, &name)).is_err() {
             let keytab = shown(keytab);
-            doubts
+            warnings
                 .push(format!("the keytab {keytab} has no key for {service}/{host}; add one for this advertised host"));
         }
         let folder = ["KRB5RCACHEDIR", "TMPDIR"].into_iter().find_map(|name| env::var(name).ok());
         let folder = folder.as_deref().unwrap_or("/var/tmp");
-        // The library refuses a replay cache that another user owns.
+        // This file is the Kerberos library's replay cache. The library refuses to use it if another user owns it.
         let file = Path::new(folder).join(format!("krb5_{}.rcache2", geteuid().as_raw()));
         let obstacle = match fs::symlink_metadata(&file) {
             Ok(metadata) if metadata.uid() != geteuid().as_raw() => Some(format!("another user owns {}", shown(&file))),
@@ -75,31 +82,31 @@ impl Acceptor {
         if let Some(obstacle) = obstacle
             && env::var("KRB5RCACHETYPE").as_deref() != Ok("none")
         {
-            doubts.push(format!(
+            warnings.push(format!(
                 "Kerberos cannot write its replay cache in {folder}: {obstacle}; set KRB5RCACHEDIR to a writable folder"
             ));
         }
-        doubts
+        warnings
     }
 
-    fn establish(&self, token: &[u8], offer: &[u8]) -> Result<AcceptedTicket, Error> {
+    fn establish_context(&self, token: &[u8], layer_offer: &[u8]) -> Result<AcceptedTicket, Error> {
         let mut context = Context::new();
-        let (client, proof) = context.accept(&self.credential, token)?;
+        let (client, mutual_auth_token) = context.accept(&self.credential, token)?;
         Ok(AcceptedTicket {
             principal: client.to_text()?,
-            proof,
-            offer: context.sign(offer)?,
-            context: context.export()?.into(),
+            mutual_auth_token,
+            signed_layer_offer: context.sign(layer_offer)?,
+            security_context: context.export()?.into(),
         })
     }
 }
 
-impl Tickets for Acceptor {
-    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<AcceptedTicket, TicketRefusal> {
+impl TicketVerifier for Acceptor {
+    fn accept(&self, token: &[u8], layer_offer: &[u8]) -> Result<AcceptedTicket, TicketRefusal> {
         check_readable(&self.keytab).map_err(|reason| TicketRefusal { reason, is_transient: true })?;
-        self.establish(token, offer).map_err(|error| {
+        self.establish_context(token, layer_offer).map_err(|error| {
             let is_transient = error.is_transient();
-            let reason = match error.code() {
+            let reason = match error.kerberos_code() {
                 None if !is_transient => format!("the token is malformed, or not one of Kerberos 5 ({error})"),
                 _ => error.to_string(),
             };
@@ -107,16 +114,18 @@ impl Tickets for Acceptor {
         })
     }
 
-    fn user(&self, principal: &str) -> Result<String, &'static str> {
-        self.rules.apply(principal, self.default_realm.as_deref())
+    fn user_name(&self, principal: &str) -> Result<String, &'static str> {
+        self.name_rules.user_name(principal, self.default_realm.as_deref())
     }
 
-    fn verify(&self, context: &[u8], token: &[u8]) -> Result<Vec<u8>, String> {
-        Context::import(context).and_then(|mut context| context.verify(token)).map_err(|error| error.to_string())
+    fn verify_signed(&self, security_context: &[u8], token: &[u8]) -> Result<Vec<u8>, String> {
+        Context::import(security_context)
+            .and_then(|mut context| context.verify(token))
+            .map_err(|error| error.to_string())
     }
 }
 
-fn acquire(keytab: &Path, name: &Name) -> Result<Credential, Error> {
+fn acquire_service_credential(keytab: &Path, name: &Name) -> Result<Credential, Error> {
     let store = [(c"keytab", format!("FILE:{}", keytab.display()))];
     Credential::acquire(Some(name), CredentialUsage::Accept, &store)
 }

@@ -7,49 +7,50 @@ use std::ffi::{CStr, CString, c_int};
 use std::ptr::null_mut;
 
 use crate::Error;
-use crate::library::{Array32, Buffer, Handle, Library, Minor, Output, UNUSED};
+use crate::library::{Buffer, Handle, Library, MinorStatusOut, OutputBuffer, U32LengthArray, UNUSED};
 
-/// The OIDs of the mechanism and of two forms of names (RFC 1964).
-const KERBEROS_5: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
-const PRINCIPAL_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
-const SERVICE_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
+/// The object identifiers (OIDs) by which GSSAPI names the Kerberos 5 mechanism, and two types of names (RFC 1964).
+const KERBEROS_5_OID: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
+const PRINCIPAL_NAME_OID: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01";
+const SERVICE_NAME_OID: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
 
-/// The major statuses that are no errors.
-const COMPLETE: u32 = 0;
-const CONTINUE_NEEDED: u32 = 1;
+/// The two of GSSAPI's major status codes that do not mean an error.
+const STATUS_COMPLETE: u32 = 0;
+const STATUS_CONTINUE_NEEDED: u32 = 1;
 
-/// Calls a function of the GSSAPI library. Any major status other than `expected` becomes an error with the library's
-/// text.
-fn call(expected: u32, function: impl FnOnce(&Library, Minor) -> u32) -> Result<(), Error> {
-    const MAJOR: c_int = 1;
-    const MINOR: c_int = 2;
+/// Calls a function of the GSSAPI library. Any major status other than `expected_status` becomes an error with the
+/// library's text.
+fn call(expected_status: u32, function: impl FnOnce(&Library, MinorStatusOut) -> u32) -> Result<(), Error> {
+    const MAJOR_STATUS_KIND: c_int = 1;
+    const MINOR_STATUS_KIND: c_int = 2;
     let library = Library::get()?;
     let mut minor = 0;
     let major = function(library, &raw mut minor);
-    if major == expected {
+    if major == expected_status {
         return Ok(());
     }
     let describe = |status, kind| {
-        let mut text = Output::new();
+        let mut text = OutputBuffer::new();
         // SAFETY: the call writes only to its three outputs.
         unsafe { (library.gss_display_status)(&mut 0, status, kind, UNUSED, &mut 0, &raw mut text) };
         String::from_utf8_lossy(text.bytes()).into_owned()
     };
-    // The minor status is more exact, if the mechanism has set one.
-    let exact = Some(describe(minor, MINOR)).filter(|text| minor != 0 && !["", "Success"].contains(&text.as_str()));
+    // Prefer the text of the minor status, if Kerberos has set one, because it is more specific than the major status.
+    let exact =
+        Some(describe(minor, MINOR_STATUS_KIND)).filter(|text| minor != 0 && !["", "Success"].contains(&text.as_str()));
     Err(match exact {
         Some(text) => Error::of_library(&text, minor),
-        None => Error::new(&describe(major, MAJOR)),
+        None => Error::new(&describe(major, MAJOR_STATUS_KIND)),
     })
 }
 
 /// Like [`call`], for a function that writes an output buffer. Returns a copy of its bytes.
 fn call_with_output(
-    expected: u32,
-    function: impl FnOnce(&Library, Minor, *mut Output) -> u32,
+    expected_status: u32,
+    function: impl FnOnce(&Library, MinorStatusOut, *mut OutputBuffer) -> u32,
 ) -> Result<Vec<u8>, Error> {
-    let mut output = Output::new();
-    call(expected, |library, minor| function(library, minor, &raw mut output))?;
+    let mut output = OutputBuffer::new();
+    call(expected_status, |library, minor| function(library, minor, &raw mut output))?;
     Ok(output.bytes().to_vec())
 }
 
@@ -65,7 +66,8 @@ impl Defaults {
         let mut context = null_mut();
         let mut realm = null_mut();
         let mut keytab = [0; 4096];
-        // SAFETY: both texts end with a zero, and are copied before they and the context are freed.
+        // SAFETY: the strings in `realm` and `keytab` end with a zero byte, and are copied before `realm` and `context`
+        // are freed.
         unsafe {
             if (library.krb5_init_context)(&raw mut context) != 0 {
                 return Err(Error::new("the Kerberos library cannot read its settings; correct krb5.conf"));
@@ -85,7 +87,7 @@ pub(crate) struct Name(Handle);
 
 impl Name {
     pub(crate) fn of_principal(text: &str) -> Result<Name, Error> {
-        Name::import(text, PRINCIPAL_NAME)
+        Name::import(text, PRINCIPAL_NAME_OID)
     }
 
     /// The principal `SERVICE/HOST`, without any lookup of the host in DNS. The library finds the realm.
@@ -93,24 +95,29 @@ impl Name {
         Name::of_principal(&format!("{service}/{}@", host.to_lowercase()))
     }
 
-    /// A host-based service name, `SERVICE@HOST`. The library may replace the host with its canonical name in DNS. For
-    /// an acceptor, `SERVICE` alone stands for every host in its keytab.
+    /// Imports a host-based service name, `SERVICE@HOST`. The library may replace the host with its canonical name in
+    /// DNS. On the broker's side, `text` may be just `SERVICE`, which matches every host in the keytab.
     pub(crate) fn of_service(text: &str) -> Result<Name, Error> {
-        Name::import(text, SERVICE_NAME)
+        Name::import(text, SERVICE_NAME_OID)
     }
 
-    fn import(text: &str, form: &[u8]) -> Result<Name, Error> {
+    fn import(text: &str, name_type_oid: &[u8]) -> Result<Name, Error> {
         let mut name = Name(null_mut());
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        call(COMPLETE, |library, minor| unsafe {
-            (library.gss_import_name)(minor, &Buffer::of(text.as_bytes()), &Array32::of(form), &raw mut name.0)
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        call(STATUS_COMPLETE, |library, minor| unsafe {
+            (library.gss_import_name)(
+                minor,
+                &Buffer::of(text.as_bytes()),
+                &U32LengthArray::of(name_type_oid),
+                &raw mut name.0,
+            )
         })?;
         Ok(name)
     }
 
     pub(crate) fn to_text(&self) -> Result<String, Error> {
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        let text = call_with_output(COMPLETE, |library, minor, text| unsafe {
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        let text = call_with_output(STATUS_COMPLETE, |library, minor, text| unsafe {
             (library.gss_display_name)(minor, self.0, text, UNUSED)
         });
         String::from_utf8(text?).map_err(|_| Error::new("the principal's name is not UTF-8"))
@@ -119,8 +126,9 @@ impl Name {
 
 impl Drop for Name {
     fn drop(&mut self) {
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        let _was_null = call(COMPLETE, |library, minor| unsafe { (library.gss_release_name)(minor, &raw mut self.0) });
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        let _was_null =
+            call(STATUS_COMPLETE, |library, minor| unsafe { (library.gss_release_name)(minor, &raw mut self.0) });
     }
 }
 
@@ -131,7 +139,7 @@ pub(crate) enum CredentialUsage {
 
 pub(crate) struct Credential(Handle);
 
-// SAFETY: a credential belongs to no thread.
+// SAFETY: the library does not tie a credential to the thread that has acquired it.
 unsafe impl Send for Credential {}
 // SAFETY: the library guards a credential, its keytab and its caches with locks.
 unsafe impl Sync for Credential {}
@@ -143,22 +151,22 @@ impl Credential {
         usage: CredentialUsage,
         store: &[(&CStr, String)],
     ) -> Result<Credential, Error> {
-        const UNLIMITED: u32 = u32::MAX;
+        const UNLIMITED_LIFETIME: u32 = u32::MAX;
         let values: Result<Vec<CString>, _> = store.iter().map(|(_, value)| CString::new(value.as_str())).collect();
         let values = values.map_err(|_| Error::new("a path has a zero byte"))?;
         let pairs = Vec::from_iter(store.iter().zip(&values).map(|((key, _), value)| [key.as_ptr(), value.as_ptr()]));
-        let mechanisms = [Array32::of(KERBEROS_5)];
+        let mechanisms = [U32LengthArray::of(KERBEROS_5_OID)];
         let mut credential = Credential(null_mut());
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
         // `values` outlives the call.
-        call(COMPLETE, |library, minor| unsafe {
+        call(STATUS_COMPLETE, |library, minor| unsafe {
             (library.gss_acquire_cred_from)(
                 minor,
                 name.map_or(null_mut(), |name| name.0),
-                UNLIMITED,
+                UNLIMITED_LIFETIME,
                 &Buffer::of(&mechanisms),
                 usage as c_int,
-                (!pairs.is_empty()).then_some(&Array32::of(&pairs)),
+                (!pairs.is_empty()).then_some(&U32LengthArray::of(&pairs)),
                 &raw mut credential.0,
                 UNUSED,
                 UNUSED,
@@ -170,8 +178,9 @@ impl Credential {
 
 impl Drop for Credential {
     fn drop(&mut self) {
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        let _was_null = call(COMPLETE, |library, minor| unsafe { (library.gss_release_cred)(minor, &raw mut self.0) });
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        let _was_null =
+            call(STATUS_COMPLETE, |library, minor| unsafe { (library.gss_release_cred)(minor, &raw mut self.0) });
     }
 }
 
@@ -187,8 +196,8 @@ impl Context {
     /// client has asked for one.
     pub(crate) fn accept(&mut self, credential: &Credential, token: &[u8]) -> Result<(Name, Vec<u8>), Error> {
         let mut client = Name(null_mut());
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        let proof = call_with_output(COMPLETE, |library, minor, proof| unsafe {
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        let mutual_auth_token = call_with_output(STATUS_COMPLETE, |library, minor, mutual_auth_token| unsafe {
             (library.gss_accept_sec_context)(
                 minor,
                 &raw mut self.0,
@@ -197,40 +206,41 @@ impl Context {
                 UNUSED,
                 &raw mut client.0,
                 UNUSED,
-                proof,
+                mutual_auth_token,
                 UNUSED,
                 UNUSED,
                 UNUSED,
             )
         })?;
-        Ok((client, proof))
+        Ok((client, mutual_auth_token))
     }
 
-    /// Runs one step of a client's login. Without `proof`, it returns the token with the ticket. The second call passes
-    /// the broker's `proof` of its identity, and checks it.
+    /// Runs one of the two steps of a client's login. The first call passes no `mutual_auth_token`, and returns the
+    /// token that carries the client's ticket. The second call checks the `mutual_auth_token` with which the broker has
+    /// answered to prove its identity.
     pub(crate) fn initiate(
         &mut self,
-        own: &Credential,
+        credential: &Credential,
         service: &Name,
-        proof: Option<&[u8]>,
+        mutual_auth_token: Option<&[u8]>,
     ) -> Result<Vec<u8>, Error> {
-        const MUTUAL: u32 = 2;
-        const SEQUENCE: u32 = 8;
-        const INTEGRITY: u32 = 32;
+        const MUTUAL_AUTH_FLAG: u32 = 2;
+        const SEQUENCE_FLAG: u32 = 8;
+        const INTEGRITY_FLAG: u32 = 32;
         const DEFAULT_LIFETIME: u32 = 0;
-        let expected = if proof.is_some() { COMPLETE } else { CONTINUE_NEEDED };
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        call_with_output(expected, |library, minor, token| unsafe {
+        let expected_status = if mutual_auth_token.is_some() { STATUS_COMPLETE } else { STATUS_CONTINUE_NEEDED };
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        call_with_output(expected_status, |library, minor, token| unsafe {
             (library.gss_init_sec_context)(
                 minor,
-                own.0,
+                credential.0,
                 &raw mut self.0,
                 service.0,
-                &Array32::of(KERBEROS_5),
-                MUTUAL | SEQUENCE | INTEGRITY,
+                &U32LengthArray::of(KERBEROS_5_OID),
+                MUTUAL_AUTH_FLAG | SEQUENCE_FLAG | INTEGRITY_FLAG,
                 DEFAULT_LIFETIME,
                 UNUSED,
-                &Buffer::of(proof.unwrap_or_default()),
+                &Buffer::of(mutual_auth_token.unwrap_or_default()),
                 UNUSED,
                 token,
                 UNUSED,
@@ -241,8 +251,8 @@ impl Context {
 
     /// Signs a message with `gss_wrap`, without encrypting it.
     pub(crate) fn sign(&mut self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        call_with_output(COMPLETE, |library, minor, token| unsafe {
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        call_with_output(STATUS_COMPLETE, |library, minor, token| unsafe {
             (library.gss_wrap)(minor, self.0, 0, 0, &Buffer::of(message), UNUSED, token)
         })
     }
@@ -251,24 +261,24 @@ impl Context {
     pub(crate) fn verify(&mut self, token: &[u8]) -> Result<Vec<u8>, Error> {
         // Pass a copy, because the library may rearrange a token in place.
         let mut token = token.to_vec();
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        call_with_output(COMPLETE, |library, minor, message| unsafe {
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        call_with_output(STATUS_COMPLETE, |library, minor, message| unsafe {
             (library.gss_unwrap)(minor, self.0, &Buffer::writable(&mut token), message, UNUSED, UNUSED)
         })
     }
 
     pub(crate) fn export(mut self) -> Result<Vec<u8>, Error> {
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
         // The call frees the context, and sets the handle to null.
-        call_with_output(COMPLETE, |library, minor, bytes| unsafe {
+        call_with_output(STATUS_COMPLETE, |library, minor, bytes| unsafe {
             (library.gss_export_sec_context)(minor, &raw mut self.0, bytes)
         })
     }
 
     pub(crate) fn import(exported: &[u8]) -> Result<Context, Error> {
         let mut context = Context::new();
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        call(COMPLETE, |library, minor| unsafe {
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        call(STATUS_COMPLETE, |library, minor| unsafe {
             (library.gss_import_sec_context)(minor, &Buffer::of(exported), &raw mut context.0)
         })?;
         Ok(context)
@@ -277,8 +287,8 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        // SAFETY: each handle is null or comes from the library, which keeps no pointer to an argument.
-        let _was_null = call(COMPLETE, |library, minor| unsafe {
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        let _was_null = call(STATUS_COMPLETE, |library, minor| unsafe {
             (library.gss_delete_sec_context)(minor, &raw mut self.0, UNUSED)
         });
     }

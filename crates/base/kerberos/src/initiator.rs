@@ -11,7 +11,7 @@ use auth::sasl::gssapi::NO_SECURITY_LAYER;
 
 use crate::Error;
 use crate::acceptor::check_readable;
-use crate::error::{KDC_UNREACHABLE, NO_CACHE, SERVICE_UNKNOWN, TICKET_EXPIRED};
+use crate::error::{KDC_UNREACHABLE, NO_TICKET_CACHE, SERVICE_UNKNOWN, TICKET_EXPIRED};
 use crate::gss::{Context, Credential, CredentialUsage, Name};
 
 /// The settings of a Kerberos client: who logs in, and at which service.
@@ -29,27 +29,28 @@ impl Initiator {
     /// Begins a login at the broker `host`, and returns it with the first message to send. With a keytab, the library
     /// gets new tickets when the old ones expire.
     pub fn begin(&self, host: &str) -> Result<(Login, Vec<u8>), Error> {
-        /// Logins begin one at a time. Otherwise each of many new connections would ask the KDC, and empty the ticket
-        /// cache while the others use it.
-        static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-        let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+        /// Makes logins begin one at a time. Otherwise each of many new connections would ask the KDC for a ticket, and
+        /// would reset the shared ticket cache while the other connections use it.
+        static LOGIN_START_LOCK: Mutex<()> = Mutex::new(());
+        let _alone = LOGIN_START_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
         let service = &self.service;
         // Try the host as it is written, as the Java client does, and then its canonical name, as librdkafka does.
-        let begun = match self.begin_at(Name::of_exact_host(service, host)?) {
-            Err(error) if error.code() != Some(KDC_UNREACHABLE) => {
-                self.begin_at(Name::of_service(&format!("{service}@{host}"))?).map_err(|_| error)
+        let begun = match self.begin_with_service(Name::of_exact_host(service, host)?) {
+            Err(error) if error.kerberos_code() != Some(KDC_UNREACHABLE) => {
+                self.begin_with_service(Name::of_service(&format!("{service}@{host}"))?).map_err(|_| error)
             }
             begun => begun,
         };
-        begun.map_err(|error| self.explain(error, host))
+        begun.map_err(|error| self.clarify_error(error, host))
     }
 
-    /// Replaces the library's misleading errors. With a keytab, it hides why it has got no ticket, and complains about
-    /// the cache instead. For an unknown service, it may name another realm's KDC instead of that service.
-    fn explain(&self, error: Error, host: &str) -> Error {
-        match (&self.keytab, error.code()) {
-            (Some(_), Some(TICKET_EXPIRED)) => Error::of_silent_kdc(),
-            (Some(keytab), Some(NO_CACHE)) => {
+    /// Rewrites the library's misleading errors. If the library fails to get a ticket with a keytab, its error blames
+    /// the ticket cache and omits the cause. If the service is unknown, its error may name another realm's KDC instead
+    /// of the service.
+    fn clarify_error(&self, error: Error, host: &str) -> Error {
+        match (&self.keytab, error.kerberos_code()) {
+            (Some(_), Some(TICKET_EXPIRED)) => Error::of_failed_ticket_renewal(),
+            (Some(keytab), Some(NO_TICKET_CACHE)) => {
                 let principal = self.principal.as_deref().unwrap_or("any principal");
                 Error::new(&format!("the keytab {} has no key for {principal}; see `klist -k`", shown(keytab)))
             }
@@ -58,14 +59,14 @@ impl Initiator {
         }
     }
 
-    fn begin_at(&self, service: Name) -> Result<(Login, Vec<u8>), Error> {
-        let credential = self.credential()?;
+    fn begin_with_service(&self, service: Name) -> Result<(Login, Vec<u8>), Error> {
+        let credential = self.acquire_credential()?;
         let mut context = Context::new();
         let token = context.initiate(&credential, &service, None)?;
-        Ok((Login { context, credential, service, expected: ExpectedMessage::Proof }, token))
+        Ok((Login { context, credential, service, expected_message: ExpectedMessage::Proof }, token))
     }
 
-    fn credential(&self) -> Result<Credential, Error> {
+    fn acquire_credential(&self) -> Result<Credential, Error> {
         let store = match &self.keytab {
             Some(keytab) => {
                 check_readable(keytab).map_err(|why| Error::of_unreadable_keytab(&why))?;
@@ -83,7 +84,7 @@ pub struct Login {
     context: Context,
     credential: Credential,
     service: Name,
-    expected: ExpectedMessage,
+    expected_message: ExpectedMessage,
 }
 
 /// The message that a login expects next from the broker.
@@ -102,17 +103,17 @@ impl Login {
 
     /// As [`Login::answer`], but asks to act as another user.
     pub fn answer_as(&mut self, message: &[u8], authorization_id: &str) -> Result<Option<Vec<u8>>, Error> {
-        match self.expected {
+        match self.expected_message {
             ExpectedMessage::Proof => {
                 let empty = self.context.initiate(&self.credential, &self.service, Some(message))?;
-                self.expected = ExpectedMessage::Offer;
+                self.expected_message = ExpectedMessage::Offer;
                 Ok(Some(empty))
             }
             ExpectedMessage::Offer => {
                 if self.context.verify(message)?.first().is_none_or(|layers| layers & NO_SECURITY_LAYER[0] == 0) {
                     return Err(Error::new("the broker demands that Kerberos protects every request"));
                 }
-                self.expected = ExpectedMessage::Success;
+                self.expected_message = ExpectedMessage::Success;
                 self.context.sign(&[&NO_SECURITY_LAYER, authorization_id.as_bytes()].concat()).map(Some)
             }
             ExpectedMessage::Success => Ok(None),

@@ -8,13 +8,13 @@ use std::{ptr, slice};
 
 use crate::Error;
 
-const FILE: &str = "libgssapi_krb5.so.2";
+const LIBRARY_FILE: &str = "libgssapi_krb5.so.2";
 
 /// An opaque pointer to an object of the Kerberos library, such as a name or a credential.
 pub(crate) type Handle = *mut c_void;
 /// The output parameter for GSSAPI's minor status, which is the Kerberos error code.
-pub(crate) type Minor = *mut u32;
-/// An optional parameter, for which we always pass [`UNUSED`].
+pub(crate) type MinorStatusOut = *mut u32;
+/// The type of an optional pointer parameter of a C function, for which we always pass null ([`UNUSED`]).
 type Unused = *mut c_void;
 pub(crate) const UNUSED: Unused = ptr::null_mut();
 
@@ -24,7 +24,7 @@ pub(crate) struct Buffer<T = u8>(usize, *const T);
 
 /// A C array with a 32-bit length: an OID, or the key-value pairs that name a store of credentials.
 #[repr(C)]
-pub(crate) struct Array32<T = u8>(u32, *const T);
+pub(crate) struct U32LengthArray<T = u8>(u32, *const T);
 
 impl<T> Buffer<T> {
     pub(crate) fn of(items: &[T]) -> Buffer<T> {
@@ -36,19 +36,19 @@ impl<T> Buffer<T> {
     }
 }
 
-impl<T> Array32<T> {
-    pub(crate) fn of(items: &[T]) -> Array32<T> {
-        Array32(items.len() as u32, items.as_ptr())
+impl<T> U32LengthArray<T> {
+    pub(crate) fn of(items: &[T]) -> U32LengthArray<T> {
+        U32LengthArray(items.len() as u32, items.as_ptr())
     }
 }
 
 /// An output buffer that the library allocates. Dropping it frees the bytes.
 #[repr(transparent)]
-pub(crate) struct Output(Buffer);
+pub(crate) struct OutputBuffer(Buffer);
 
-impl Output {
-    pub(crate) fn new() -> Output {
-        Output(Buffer(0, ptr::null()))
+impl OutputBuffer {
+    pub(crate) fn new() -> OutputBuffer {
+        OutputBuffer(Buffer(0, ptr::null()))
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
@@ -60,7 +60,7 @@ impl Output {
     }
 }
 
-impl Drop for Output {
+impl Drop for OutputBuffer {
     fn drop(&mut self) {
         if let Ok(library) = Library::get() {
             // SAFETY: the output is empty, or the library has filled it.
@@ -77,9 +77,10 @@ macro_rules! functions {
         }
 
         fn load() -> Result<Library, libloading::Error> {
-            // SAFETY: the types are those of the library's headers, which the number in its file name keeps stable.
+            // SAFETY: the declared function types match the library's C headers. The ABI version in the library's file
+            // name guarantees that those types do not change.
             unsafe {
-                let loaded = libloading::Library::new(FILE)?;
+                let loaded = libloading::Library::new(LIBRARY_FILE)?;
                 Ok(Library { $($name: *loaded.get(stringify!($name))?,)* _loaded: loaded })
             }
         }
@@ -88,25 +89,28 @@ macro_rules! functions {
 
 functions! {
     gss_accept_sec_context(
-        Minor, *mut Handle, Handle, &Buffer, Unused, *mut Handle, Unused, *mut Output, Unused, Unused, Unused
+        MinorStatusOut, *mut Handle, Handle, &Buffer, Unused, *mut Handle, Unused, *mut OutputBuffer,
+        Unused, Unused, Unused
     ) -> u32;
     gss_acquire_cred_from(
-        Minor, Handle, u32, &Buffer<Array32>, c_int, Option<&Array32<[*const c_char; 2]>>, *mut Handle, Unused, Unused
+        MinorStatusOut, Handle, u32, &Buffer<U32LengthArray>, c_int, Option<&U32LengthArray<[*const c_char; 2]>>,
+        *mut Handle, Unused, Unused
     ) -> u32;
-    gss_delete_sec_context(Minor, *mut Handle, Unused) -> u32;
-    gss_display_name(Minor, Handle, *mut Output, Unused) -> u32;
-    gss_display_status(Minor, u32, c_int, Unused, *mut u32, *mut Output) -> u32;
-    gss_export_sec_context(Minor, *mut Handle, *mut Output) -> u32;
-    gss_import_name(Minor, &Buffer, &Array32, *mut Handle) -> u32;
-    gss_import_sec_context(Minor, &Buffer, *mut Handle) -> u32;
+    gss_delete_sec_context(MinorStatusOut, *mut Handle, Unused) -> u32;
+    gss_display_name(MinorStatusOut, Handle, *mut OutputBuffer, Unused) -> u32;
+    gss_display_status(MinorStatusOut, u32, c_int, Unused, *mut u32, *mut OutputBuffer) -> u32;
+    gss_export_sec_context(MinorStatusOut, *mut Handle, *mut OutputBuffer) -> u32;
+    gss_import_name(MinorStatusOut, &Buffer, &U32LengthArray, *mut Handle) -> u32;
+    gss_import_sec_context(MinorStatusOut, &Buffer, *mut Handle) -> u32;
     gss_init_sec_context(
-        Minor, Handle, *mut Handle, Handle, &Array32, u32, u32, Unused, &Buffer, Unused, *mut Output, Unused, Unused
+        MinorStatusOut, Handle, *mut Handle, Handle, &U32LengthArray, u32, u32, Unused, &Buffer, Unused,
+        *mut OutputBuffer, Unused, Unused
     ) -> u32;
-    gss_release_buffer(Minor, *mut Output) -> u32;
-    gss_release_cred(Minor, *mut Handle) -> u32;
-    gss_release_name(Minor, *mut Handle) -> u32;
-    gss_unwrap(Minor, Handle, &Buffer, *mut Output, Unused, Unused) -> u32;
-    gss_wrap(Minor, Handle, c_int, u32, &Buffer, Unused, *mut Output) -> u32;
+    gss_release_buffer(MinorStatusOut, *mut OutputBuffer) -> u32;
+    gss_release_cred(MinorStatusOut, *mut Handle) -> u32;
+    gss_release_name(MinorStatusOut, *mut Handle) -> u32;
+    gss_unwrap(MinorStatusOut, Handle, &Buffer, *mut OutputBuffer, Unused, Unused) -> u32;
+    gss_wrap(MinorStatusOut, Handle, c_int, u32, &Buffer, Unused, *mut OutputBuffer) -> u32;
     krb5_free_context(Handle);
     krb5_free_default_realm(Handle, *mut c_char);
     krb5_get_default_realm(Handle, *mut *mut c_char) -> i32;

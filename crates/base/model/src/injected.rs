@@ -85,8 +85,9 @@ pub struct InjectedFaults {
     pub await_space_in_metadata: bool,
     /// Group coordinators treat records as replicated as soon as they are appended.
     pub answer_commits_early: bool,
-    /// A connection starts a commit before the one in front of it has reached the coordinator.
-    pub overtake_commits: bool,
+    /// A connection starts a pipelined offset commit before the previous commit has reached the coordinator, so the two
+    /// commits can be reordered.
+    pub reorder_offset_commits: bool,
     /// Group coordinators accept commits from members that have left the group.
     pub take_any_commit: bool,
     /// A fetch session stops reading a partition whose records did not fit into a response.
@@ -95,8 +96,8 @@ pub struct InjectedFaults {
     pub fetch_oversleeps: bool,
     /// A fetch does not give the memory for its records back.
     pub keep_fetched_memory: bool,
-    /// A step of a log's maintenance does not give its part of the drive's budget back.
-    pub keep_drive_budget: bool,
+    /// Each step of a log's maintenance leaks a reservation of the drive's I/O budget, so the budget runs out.
+    pub leak_drive_budget: bool,
     /// A connection that moves to another shard is anonymous there.
     pub move_forgets_principal: bool,
     /// The first produce request of a connection waits for no quota.
@@ -170,7 +171,8 @@ pub struct LogFaults {
     pub skip_replay: bool,
     /// A log lets the journal reuse a file before it has written its records back.
     pub release_journal_early: bool,
-    /// A journal writes to the files of the previous run before their new names are durable.
+    /// After a restart, a shard reuses and renames the journal files of its previous run, and writes to them without
+    /// first flushing their directory. So a crash can undo the renames.
     pub reuse_journal_early: bool,
     /// Records that were truncated from a log stay in the journal and are replayed.
     pub replay_what_was_cut: bool,
@@ -222,7 +224,7 @@ pub struct ShareFaults {
     pub skip_cut: bool,
     /// A partition that is added to a known topic starts where `share.auto.offset.reset` says.
     pub start_added_at_latest: bool,
-    /// A coordinator assigns a partition in which the group has no start yet.
+    /// A coordinator assigns a partition to a member before the share group has a start offset in that partition.
     pub assign_before_start: bool,
     /// A leader hands out the records that were available before its read.
     pub acquire_before_read: bool,
@@ -230,7 +232,7 @@ pub struct ShareFaults {
     pub release_uncounted: bool,
     /// Under `read_committed`, a leader delivers aborted batches.
     pub deliver_aborted: bool,
-    /// A leader drops a compressed batch that it has reduced to a share consumer's locked records, instead of sending
-    /// it.
-    pub drop_cut_batch: bool,
+    /// When a leader has cut a compressed batch down to the records that a share consumer has locked, it omits that
+    /// batch from the response.
+    pub omit_trimmed_batch: bool,
 }

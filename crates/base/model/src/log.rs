@@ -26,7 +26,8 @@ pub struct LogLimits {
 }
 
 impl LogLimits {
-    /// For tests: files are closed, indexes thinned and abort entries and tails dropped at every chance.
+    /// Limits for tests. They are so low that a shard closes files, shrinks indexes, and evicts cached aborted
+    /// transactions and cached records as often as it can.
     pub const TINY: LogLimits =
         LogLimits { open_files: 1, index_bytes: 0, abort_bytes: 0, tier_bytes: 32 << 10, tail_bytes: 32 << 10 };
 }

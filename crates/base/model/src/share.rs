@@ -20,16 +20,17 @@ pub struct Progress {
     pub end_offset: i64,
     /// The records between the two that are not finished, in order and without overlaps. All others there are finished.
     pub unfinished: Vec<Unfinished>,
-    /// The leader epochs of the log to which the offsets refer, the latest first. With them, a new leader notices if
-    /// its log has other records at those offsets. The list is empty at the start of an added partition.
+    /// The latest leader epochs, newest first, of the log in which this progress was recorded. A new leader compares
+    /// them with its own epochs, to notice if its log has other records at these offsets, as after an unclean election.
+    /// The list is empty if the group starts at offset 0 of a partition that was added to its topic later.
     pub lineage: Vec<Ancestor>,
 }
 
 /// The most entries of [`Progress::lineage`].
 pub const ANCESTORS_MAX: usize = 8;
 
-/// An entry of [`Progress::lineage`]: offsets below `end_offset` refer to the log that the leader of `leader_epoch`
-/// had.
+/// An entry of [`Progress::lineage`]: a leader epoch of the log in which the progress was recorded. Below `end_offset`,
+/// that log has the same records as the leader of `leader_epoch` had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ancestor {
     pub leader_epoch: LeaderEpoch,
@@ -53,7 +54,7 @@ impl Progress {
         Progress { lineage: vec![Ancestor { leader_epoch, end_offset: offset }], ..Progress::starting_at(offset) }
     }
 
-    /// The epoch of the leader to whose log these offsets refer.
+    /// The latest leader epoch of the log in which this progress was recorded; `None` if no epoch is known.
     pub fn leader_epoch(&self) -> Option<LeaderEpoch> {
         self.lineage.first().map(|latest| latest.leader_epoch)
     }
@@ -114,17 +115,19 @@ pub struct FindStarts(pub Vec<(PartitionId, StartQuery)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StartQuery {
-    /// The partition is new to the group.
+    /// The group has not consumed this partition before, so the leader looks up the offset that `first_offset`
+    /// describes.
     First { first_offset: FirstOffset, reads_committed: bool },
-    /// An operator resets the group to `offset`, so the leader only adds the leader epochs of its log.
+    /// An operator resets the group to `offset`. The leader need not search for an offset: it answers with `offset` and
+    /// the leader epochs of its log.
     Reset { offset: i64 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Start {
     Found(Progress),
-    /// The leader will choose the start offset at the first fetch, because it runs an earlier release or its search by
-    /// time is slow.
+    /// The start offset is not known yet, and the leader will choose it at the group's first fetch. This happens if the
+    /// leader runs an earlier release, or if its search by timestamp takes too long.
     Deferred,
 }
 

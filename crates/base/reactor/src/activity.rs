@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// Counters of how one executor spends its time. They are aligned, so that two executors never write to one cache line.
+/// Counters of how one executor spends its time. The struct is aligned so that the counters of two executors never
+/// share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(128))]
 pub struct Activity {
-    polling_ns: AtomicU64,
-    sleeps: AtomicU64,
-    longest_turn_ns: AtomicU64,
+    idle_polling_ns: AtomicU64,
+    sleep_count: AtomicU64,
+    longest_loop_turn_ns: AtomicU64,
 }
 
 impl Activity {
@@ -22,33 +23,33 @@ impl Activity {
     }
 
     /// The processor time that the executor has spent polling for events, with nothing to do.
-    pub fn polling_time(&self) -> Duration {
-        Duration::from_nanos(self.polling_ns.load(Relaxed))
+    pub fn idle_polling_time(&self) -> Duration {
+        Duration::from_nanos(self.idle_polling_ns.load(Relaxed))
     }
 
     /// How often the executor has run out of work, and has asked the kernel to wait for an event.
-    pub fn sleeps(&self) -> u64 {
-        self.sleeps.load(Relaxed)
+    pub fn sleep_count(&self) -> u64 {
+        self.sleep_count.load(Relaxed)
     }
 
     /// The processor time of the longest turn of the event loop in the last one to two minutes.
-    pub fn longest_turn(&self) -> Duration {
-        Duration::from_nanos(self.longest_turn_ns.load(Relaxed))
+    pub fn longest_loop_turn(&self) -> Duration {
+        Duration::from_nanos(self.longest_loop_turn_ns.load(Relaxed))
     }
 
-    pub(crate) fn on_idle_turn(&self, time: Duration) {
+    pub(crate) fn on_idle_loop_turn(&self, time: Duration) {
         // A turn of the event loop without work takes about a microsecond. If it took far longer, the thread was
         // descheduled, and that time was not spent polling.
         if time < Duration::from_micros(50) {
-            self.polling_ns.store(self.polling_ns.load(Relaxed) + u64::from(time.subsec_nanos()), Relaxed);
+            self.idle_polling_ns.store(self.idle_polling_ns.load(Relaxed) + u64::from(time.subsec_nanos()), Relaxed);
         }
     }
 
     pub(crate) fn on_sleep(&self) {
-        self.sleeps.store(self.sleeps() + 1, Relaxed);
+        self.sleep_count.store(self.sleep_count() + 1, Relaxed);
     }
 
-    pub(crate) fn set_longest_turn(&self, time: Duration) {
-        self.longest_turn_ns.store(time.as_nanos() as u64, Relaxed);
+    pub(crate) fn set_longest_loop_turn(&self, time: Duration) {
+        self.longest_loop_turn_ns.store(time.as_nanos() as u64, Relaxed);
     }
 }

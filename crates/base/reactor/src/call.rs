@@ -11,7 +11,7 @@ use io_uring::{opcode, squeue};
 pub(crate) enum Call {
     /// A no-op, which completes when the executor next submits its operations.
     Nothing,
-    /// Completes when the socket has one of these events of poll(2), or has ended.
+    /// Waits until the socket is ready for one of the poll(2) `events`, or has failed or been closed.
     Poll {
         socket: RawFd,
         events: libc::c_short,
@@ -31,7 +31,8 @@ pub(crate) enum FileCall {
     Close,
 }
 
-// SAFETY: the operation's owner leaves the memory alone until the call is complete, whichever thread makes the call.
+// SAFETY: a worker thread may use the raw pointers in a call, because the task that has begun the call does not touch
+// that memory until the call is complete.
 unsafe impl Send for FileCall {}
 
 impl Call {
@@ -40,17 +41,17 @@ impl Call {
     }
 
     #[inline]
-    pub(crate) fn to_entry(self) -> squeue::Entry {
+    pub(crate) fn to_ring_entry(self) -> squeue::Entry {
         match self {
             Call::Nothing => opcode::Nop::new().build(),
             Call::Poll { socket, events } => opcode::PollAdd::new(Fd(socket), events as u32).build(),
-            Call::File(file, call) => call.to_entry(Fd(file)),
+            Call::File(file, call) => call.to_ring_entry(Fd(file)),
         }
     }
 }
 
 impl FileCall {
-    fn to_entry(self, file: Fd) -> squeue::Entry {
+    fn to_ring_entry(self, file: Fd) -> squeue::Entry {
         match self {
             FileCall::Read { buffer, bytes, position } => {
                 opcode::Read::new(file, buffer, bytes).offset(position).build()
@@ -77,7 +78,7 @@ impl FileCall {
     ///
     /// # Safety
     /// The call's memory must be valid, and `file` must be open.
-    pub(crate) unsafe fn make(self, file: RawFd) -> i32 {
+    pub(crate) unsafe fn run_blocking(self, file: RawFd) -> i32 {
         // SAFETY: the caller guarantees that the call's memory is valid and that `file` is open.
         let result = unsafe {
             match self {

@@ -17,7 +17,7 @@ use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 
 use crate::OnDrop;
-use crate::alarm::Alarm;
+use crate::alarm::WakeupAlarm;
 
 thread_local! {
     /// The doorbell of the executor that this thread runs.
@@ -30,10 +30,11 @@ thread_local! {
 }
 
 struct Doorbell {
-    /// The scheduler's wakers of the tasks that other threads have woken.
+    /// The queue into which other threads put the waker of a task that they want to wake. The task's executor calls
+    /// these wakers on its own thread.
     woken: mpsc::Sender<Waker>,
     is_asleep: AtomicBool,
-    alarm: Arc<Alarm>,
+    alarm: Arc<WakeupAlarm>,
 }
 
 impl Doorbell {
@@ -64,7 +65,8 @@ impl Doorbell {
     }
 }
 
-/// The waker that a task sees. It calls the scheduler's waker, always on the task's own thread.
+/// The waker that a task gets instead of the scheduler's own waker, which only the task's thread may call. If another
+/// thread calls the relay, it sends the scheduler's waker to the task's thread, to be called there.
 struct Relay {
     doorbell: Arc<Doorbell>,
     waker: Waker,
@@ -97,7 +99,8 @@ impl Drop for Relay {
 
 /// Runs the whole of a task with a waker that any thread may call.
 pub(crate) async fn relayed<T>(task: impl Future<Output = T>) -> T {
-    let (mut task, mut relay) = (pin!(task), None);
+    let mut task = pin!(task);
+    let mut relay = None;
     poll_fn(|context| {
         let new = || Waker::from(Arc::new(Relay { doorbell: Doorbell::own(), waker: context.waker().clone() }));
         task.as_mut().poll(&mut Context::from_waker(relay.get_or_insert_with(new)))
@@ -116,7 +119,7 @@ pub(crate) fn take_has_woken() -> bool {
 }
 
 /// Rings the doorbells of the executors whose tasks this one has woken since the last call.
-pub(crate) fn ring_others(mut wake: impl FnMut(&Arc<Alarm>)) {
+pub(crate) fn wake_other_executors(mut wake: impl FnMut(&Arc<WakeupAlarm>)) {
     TO_RING.with_borrow_mut(|doorbells| {
         doorbells.drain(..).filter(|doorbell| doorbell.take_is_asleep()).for_each(|doorbell| wake(&doorbell.alarm));
     });
@@ -129,7 +132,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    pub(crate) fn new(alarm: Arc<Alarm>) -> Listener {
+    pub(crate) fn new(alarm: Arc<WakeupAlarm>) -> Listener {
         let (sender, woken) = mpsc::channel();
         Listener { doorbell: Arc::new(Doorbell { woken: sender, is_asleep: false.into(), alarm }), woken }
     }
@@ -141,7 +144,7 @@ impl Listener {
         OnDrop(|| {
             OWN_ADDRESS.set(ptr::null());
             OWN.set(None);
-            ring_others(|alarm| alarm.write_eventfd());
+            wake_other_executors(|alarm| alarm.write_eventfd());
         })
     }
 

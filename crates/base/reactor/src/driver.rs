@@ -20,18 +20,18 @@ pub(crate) async fn drive(listener: Listener, spin: Duration) {
     let mut is_idle = false;
     loop {
         let is_alone = let_others_run().await;
-        Reactor::with(|Reactor { in_flight, timers, turn_begun, turns, .. }| {
-            turns.end(&activity);
-            doorbell::ring_others(|alarm| in_flight.wake(alarm));
+        Reactor::with(|Reactor { in_flight, timers, turn_begun, turn_timer, .. }| {
+            turn_timer.end_turn(&activity);
+            doorbell::wake_other_executors(|alarm| in_flight.wake_executor(alarm));
             let now = Instant::now();
             let sleeps = is_alone && now - last_event >= spin && listener.may_sleep();
-            in_flight.submit(if sleeps { timers.next(now).unwrap_or(FOREVER) } else { Duration::ZERO });
+            in_flight.submit_and_wait(if sleeps { timers.next(now).unwrap_or(FOREVER) } else { Duration::ZERO });
             let last_begun = std::mem::replace(turn_begun, Instant::now());
-            turns.begin(*turn_begun);
+            turn_timer.begin_turn(*turn_begun);
             if sleeps {
                 activity.on_sleep();
             } else if is_idle {
-                activity.on_idle_turn(*turn_begun - last_begun);
+                activity.on_idle_loop_turn(*turn_begun - last_begun);
             }
             let has_events = in_flight.wake_completed() | listener.on_awake();
             if has_events {
@@ -46,8 +46,8 @@ pub(crate) async fn drive(listener: Listener, spin: Duration) {
 /// Yields until no other task is runnable. Returns `false` if that takes too long.
 async fn let_others_run() -> bool {
     loop {
-        // Tasks are polled in the order in which they were woken. So after a yield, only the tasks that were woken
-        // during it are runnable.
+        // Tasks are polled in the order in which they were woken, so one yield runs every task that was runnable before
+        // it. If no task is woken during that yield, no other task is runnable.
         doorbell::take_has_woken();
         yield_now().await;
         if !doorbell::take_has_woken() {

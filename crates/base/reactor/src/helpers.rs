@@ -4,10 +4,10 @@ use crate::Processors;
 
 /// The fewest threads that one executor needs: its own, two in its blocking pool, one worker for files, and one more.
 /// That last one belongs to glommio, or in epoll mode is the worker for reads.
-pub const THREADS_MIN: usize = 5;
-/// The most workers for files in one pool. It is high because the flushes of one flush cycle share a commit of the file
-/// system's journal only if they all run at once, each on a worker.
-const WORKERS_MAX: usize = 64;
+pub const THREADS_PER_EXECUTOR_MIN: usize = 5;
+/// The most threads for file I/O in one pool. The limit is high so that all flushes of a flush cycle can run at once,
+/// each on its own thread. Only then can the file system serve them with a single commit of its journal.
+const WORKERS_PER_POOL_MAX: usize = 64;
 
 /// Settings for an executor's helper threads, which are its blocking pool and its workers for files. These threads
 /// inherit the executor's name.
@@ -15,15 +15,15 @@ const WORKERS_MAX: usize = 64;
 pub struct HelperThreads {
     /// The processors on which the helper threads run. `None` means those of the executor's own thread.
     pub processors: Option<Processors>,
-    /// How many workers the executor may start under load, beyond its [`THREADS_MIN`] threads.
-    pub spare_threads: usize,
+    /// How many workers the executor may start under load, beyond its [`THREADS_PER_EXECUTOR_MIN`] threads.
+    pub extra_workers_max: usize,
 }
 
 impl HelperThreads {
-    pub const UNCONFINED: HelperThreads = HelperThreads { processors: None, spare_threads: usize::MAX };
+    pub const UNCONFINED: HelperThreads = HelperThreads { processors: None, extra_workers_max: usize::MAX };
 
-    /// The most workers in one pool, if `pools` pools of workers divide the spare threads among them.
-    pub(crate) fn workers_max(&self, pools: usize) -> usize {
-        (self.spare_threads / pools).saturating_add(1).min(WORKERS_MAX)
+    /// The most workers that one pool may have, if `pool_count` pools share the extra workers equally.
+    pub(crate) fn workers_per_pool_max(&self, pool_count: usize) -> usize {
+        (self.extra_workers_max / pool_count).saturating_add(1).min(WORKERS_PER_POOL_MAX)
     }
 }

@@ -3,12 +3,12 @@
 //! glommio runs the tasks. All waiting is done in one io_uring of our own: for sockets, files, timers and other
 //! threads. So a single system call submits work and waits for the next event.
 //!
-//! Where io_uring is missing, an executor runs in the slower [`Mode::Epoll`]. Only `in_flight` and `scheduler` tell the
-//! two modes apart, and the kernel gets the same reads, writes and flushes in both.
+//! Where io_uring is missing, an executor runs in the slower [`IoMode::Epoll`]. Only `in_flight` and `scheduler` tell
+//! the two modes apart, and the kernel gets the same reads, writes and flushes in both.
 //!
 //! ```text
-//! task ── operation ── in_flight ─┬─ ring               Mode::IoUring, with glommio
-//!                                 └─ epoll ── workers   Mode::Epoll, with a plain queue of tasks
+//! task ── operation ── in_flight ─┬─ ring               IoMode::IoUring, with glommio
+//!                                 └─ epoll ── workers   IoMode::Epoll, with a plain queue of tasks
 //! ```
 //!
 //! *Which core*: each executor has its own reactor.
@@ -50,7 +50,7 @@ use std::time::{Duration, Instant};
 pub use activity::Activity;
 pub use file::DirectFile;
 pub use futures_lite::future::yield_now;
-pub use helpers::{HelperThreads, THREADS_MIN};
+pub use helpers::{HelperThreads, THREADS_PER_EXECUTOR_MIN};
 pub use huge_pages::{HugePart, provide_huge_pages};
 pub use memory::AlignedMemory;
 pub use operation::{fallocate, fdatasync, poll_io, read, readable, writable, write};
@@ -58,26 +58,26 @@ pub use pool::unblock;
 pub use processors::{Processors, spawn_unpinned};
 pub use task::{spawn, uncancelled, yield_if_needed};
 pub use timers::sleep;
-pub use turns::{Turn, end_step, named, on_stall, thread_cpu_time};
+pub use turns::{LoopTurn, end_step, named, on_stall, thread_cpu_time};
 
 /// Longer than any process runs. Timers are cut to this, so that their deadlines do not overflow.
 const FOREVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// How an executor does its I/O.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
+pub enum IoMode {
     IoUring,
     /// epoll for sockets, and threads for files.
     Epoll,
 }
 
 struct Reactor {
-    in_flight: in_flight::InFlight,
+    in_flight: in_flight::InFlightOperations,
     timers: timers::Timers,
     pool: pool::Pool,
-    /// When the driver last looked for events.
+    /// When the current iteration of the event loop began, which is when the executor last checked for I/O events.
     turn_begun: Instant,
-    turns: turns::TurnTimer,
+    turn_timer: turns::TurnTimer,
 }
 
 thread_local!(static REACTOR: RefCell<Option<Reactor>> = const { RefCell::new(None) });
@@ -99,7 +99,7 @@ pub fn prepare_process() {
     huge_pages::disable_outside_pools();
 }
 
-/// An executor for the thread that creates it.
+/// A single-threaded async executor, which runs on the thread that creates it.
 pub struct Executor {
     scheduler: scheduler::Scheduler,
     reactor: Reactor,
@@ -107,16 +107,21 @@ pub struct Executor {
 }
 
 impl Executor {
-    pub fn new(mode: Mode, helpers: HelperThreads) -> io::Result<Executor> {
-        // Our ring is created before glommio's, because its error names the real cause. glommio blames the kernel's
-        // version for every failure.
-        let in_flight = in_flight::InFlight::new(mode, helpers)?;
+    pub fn new(mode: IoMode, helpers: HelperThreads) -> io::Result<Executor> {
+        // Create our own ring before glommio creates its rings. If io_uring is unusable, our error names the real
+        // cause, whereas glommio blames the kernel's version for every failure.
+        let in_flight = in_flight::InFlightOperations::new(mode, helpers)?;
         let scheduler = scheduler::Scheduler::new(mode)?;
         let pool = pool::Pool::start(helpers.processors)?;
         let listener = doorbell::Listener::new(in_flight.alarm().clone());
         let now = Instant::now();
-        let reactor =
-            Reactor { in_flight, timers: Default::default(), pool, turn_begun: now, turns: turns::TurnTimer::new(now) };
+        let reactor = Reactor {
+            in_flight,
+            timers: Default::default(),
+            pool,
+            turn_begun: now,
+            turn_timer: turns::TurnTimer::new(now),
+        };
         Ok(Executor { scheduler, reactor, listener })
     }
 
@@ -136,7 +141,7 @@ impl Executor {
 /// Runs `main` on a new executor on this thread, with io_uring if that works. For tests and offline tools.
 pub fn block_on<T>(main: impl Future<Output = T>) -> T {
     let create = |mode| Executor::new(mode, HelperThreads::UNCONFINED);
-    let executor = create(Mode::IoUring).or_else(|_| create(Mode::Epoll));
+    let executor = create(IoMode::IoUring).or_else(|_| create(IoMode::Epoll));
     executor.expect("the process has descriptors and threads for an executor").run(Duration::ZERO, main)
 }
 

@@ -21,7 +21,7 @@ use crate::{Reactor, sleep};
 /// The pause before an operation is submitted again for which the kernel had no worker.
 const NO_WORKER_PAUSE: Duration = Duration::from_millis(2);
 /// A warning is logged once the kernel has had no worker thread for an operation for this long.
-const NO_WORKER_WARNING_AFTER: Duration = Duration::from_secs(1);
+const NO_WORKER_WARNING_DELAY: Duration = Duration::from_secs(1);
 
 /// Waits until a socket probably has data or a connection to accept, or has ended.
 pub async fn readable(socket: &impl AsRawFd) -> io::Result<()> {
@@ -98,7 +98,7 @@ pub(crate) async fn size(file: impl AsRawFd + Unpin + 'static) -> io::Result<u64
     result.map(|_| status.stx_size)
 }
 
-/// Closes a file on a worker. The descriptor may leak if the future is dropped.
+/// Closes a file on a worker thread, because a close can be slow. The descriptor may leak if the future is dropped.
 pub(crate) async fn close(file: OwnedFd) -> io::Result<()> {
     // SAFETY: the operation uses no memory.
     unsafe { run(file.into_raw_fd(), FileCall::Close, ()) }.await.0.map(drop)
@@ -112,33 +112,33 @@ fn length(bytes: &[u8]) -> u32 {
 ///
 /// # Safety
 /// As for [`Operation::begin`].
-async unsafe fn run<T: Unpin + 'static>(file: RawFd, call: FileCall, owned: T) -> (io::Result<usize>, T) {
-    // SAFETY: each attempt gets the same `owned`.
-    until_begun(owned, move |owned| unsafe { Operation::begin(Call::File(file, call), owned) }).await
+async unsafe fn run<T: Unpin + 'static>(file: RawFd, call: FileCall, resources: T) -> (io::Result<usize>, T) {
+    // SAFETY: each attempt gets the same `resources`.
+    until_begun(resources, move |resources| unsafe { Operation::begin(Call::File(file, call), resources) }).await
 }
 
 /// Repeats an operation that the kernel has cancelled. It does so if it cannot start a thread's first worker, because of
 /// a limit on threads or a signal. The operation has not begun then, so even a flush may be repeated. We cancel only
 /// operations whose results no task waits for.
-pub(crate) async fn until_begun<T, F>(mut owned: T, attempt: impl Fn(T) -> F) -> F::Output
+pub(crate) async fn until_begun<T, F>(mut resources: T, attempt: impl Fn(T) -> F) -> F::Output
 where
     F: Future<Output = (io::Result<usize>, T)>,
 {
     let mut first_refusal = None;
     loop {
-        match attempt(owned).await {
-            (Err(error), back) if error.raw_os_error() == Some(libc::ECANCELED) => owned = back,
+        match attempt(resources).await {
+            (Err(error), back) if error.raw_os_error() == Some(libc::ECANCELED) => resources = back,
             outcome => return outcome,
         }
-        if first_refusal.get_or_insert_with(Instant::now).elapsed() >= NO_WORKER_WARNING_AFTER {
-            warn_of_missing_worker();
+        if first_refusal.get_or_insert_with(Instant::now).elapsed() >= NO_WORKER_WARNING_DELAY {
+            warn_of_missing_kernel_worker();
         }
         sleep(NO_WORKER_PAUSE).await;
     }
 }
 
 /// Logs that the kernel cannot start a worker for io_uring. All executors together log this at most once a minute.
-fn warn_of_missing_worker() {
+fn warn_of_missing_kernel_worker() {
     const WARNING_INTERVAL: Duration = Duration::from_secs(60);
     static LAST_WARNING: Mutex<Option<Instant>> = Mutex::new(None);
     let mut last = LAST_WARNING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -154,16 +154,17 @@ fn warn_of_missing_worker() {
 /// An operation in flight. It resolves to its result and to what it owned.
 struct Operation<T: 'static> {
     id: u64,
-    owned: Option<T>,
+    resources: Option<T>,
 }
 
 impl<T> Operation<T> {
     /// # Safety
-    /// `owned` must keep the call's file open, and its memory valid and in place when `owned` is moved.
-    unsafe fn begin(call: Call, owned: T) -> Operation<T> {
-        // SAFETY: `owned` is kept until the operation is complete or abandoned.
+    /// `resources` must keep the call's file open and the call's memory valid. That memory must keep its address when
+    /// `resources` is moved, as memory on the heap does.
+    unsafe fn begin(call: Call, resources: T) -> Operation<T> {
+        // SAFETY: `resources` is kept until the operation is complete or abandoned.
         let id = Reactor::with(|reactor| unsafe { reactor.in_flight.begin(call) });
-        Operation { id, owned: Some(owned) }
+        Operation { id, resources: Some(resources) }
     }
 }
 
@@ -173,14 +174,16 @@ impl<T: Unpin> Future for Operation<T> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let result = ready!(Reactor::with(|reactor| reactor.in_flight.poll(self.id, context.waker())));
         let result = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
-        Poll::Ready((result, self.owned.take().expect("an operation completes once")))
+        Poll::Ready((result, self.resources.take().expect("an operation completes once")))
     }
 }
 
 impl<T> Drop for Operation<T> {
     fn drop(&mut self) {
         // Without a reactor, the memory leaks: the kernel may still use it.
-        let Some(owned) = self.owned.take().map(ManuallyDrop::new) else { return };
-        Reactor::if_running(|reactor| reactor.in_flight.abandon(self.id, Box::new(ManuallyDrop::into_inner(owned))));
+        let Some(resources) = self.resources.take().map(ManuallyDrop::new) else { return };
+        Reactor::if_running(|reactor| {
+            reactor.in_flight.abandon(self.id, Box::new(ManuallyDrop::into_inner(resources)));
+        });
     }
 }

@@ -13,30 +13,30 @@ use std::time::Duration;
 use io_uring::types::{Fd, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, opcode, squeue};
 
-use crate::alarm::{self, Alarm, WakeTargets};
+use crate::alarm::{self, WakeTargets, WakeupAlarm};
 use crate::call::Call;
-use crate::epoll::await_readable;
+use crate::epoll::block_until_readable;
 use crate::{HelperThreads, Processors};
 
 /// Sizes of the kernel's queues. Further submissions wait in [`Ring::queued`], and further completions in the kernel.
 const SUBMISSIONS: u32 = 128;
 const COMPLETIONS: u32 = 1024;
 /// The `user_data` of the completions that no task waits for: cancellations, and wake-up messages from other rings.
-pub(crate) const IGNORED: u64 = 0;
+pub(crate) const IGNORED_COMPLETION_ID: u64 = 0;
 /// The `user_data` of the read that is always pending on the alarm's eventfd.
-const ALARM_READ: u64 = 1;
-pub(crate) const LAST_RESERVED_ID: u64 = ALARM_READ;
+const EVENTFD_READ_ID: u64 = 1;
+pub(crate) const LAST_RESERVED_ID: u64 = EVENTFD_READ_ID;
 
 pub(crate) struct Ring {
     uring: IoUring,
     queued: VecDeque<squeue::Entry>,
     /// A duplicate of the ring's descriptor, to which other executors send their wake-up messages.
-    shared_fd: Arc<OwnedFd>,
-    alarm: Arc<Alarm>,
+    wake_message_fd: Arc<OwnedFd>,
+    alarm: Arc<WakeupAlarm>,
     wake_targets: WakeTargets,
     /// Whether the kernel has `IORING_ENTER_NO_IOWAIT` (Linux 6.15), with which a wait on the ring does not count as
     /// iowait.
-    has_no_iowait_flag: bool,
+    supports_no_iowait: bool,
 }
 
 impl Ring {
@@ -47,34 +47,34 @@ impl Ring {
         let mut builder = IoUring::builder();
         builder.setup_coop_taskrun().setup_taskrun_flag().setup_submit_all().setup_cqsize(COMPLETIONS);
         let uring = builder.build(SUBMISSIONS)?;
-        probe(&uring)?;
+        check_kernel_support(&uring)?;
         // Limit the kernel's worker threads for this ring. Its default is four for each core.
-        uring.submitter().register_iowq_max_workers(&mut [helpers.workers_max(1) as u32, 0])?;
+        uring.submitter().register_iowq_max_workers(&mut [helpers.workers_per_pool_max(1) as u32, 0])?;
         // By default, some kernels run their workers outside the process's processors, so bind them. A failure is
         // ignored, because unbound workers still do their job.
         let workers = helpers.processors.unwrap_or_else(Processors::of_this_thread);
         let _refused = uring.submitter().register_iowq_aff(workers.as_set());
         // SAFETY: `uring` keeps the descriptor open.
-        let shared_fd = Arc::new(unsafe { BorrowedFd::borrow_raw(uring.as_raw_fd()) }.try_clone_to_owned()?);
-        let alarm = Alarm::new(Arc::downgrade(&shared_fd))?;
+        let wake_message_fd = Arc::new(unsafe { BorrowedFd::borrow_raw(uring.as_raw_fd()) }.try_clone_to_owned()?);
+        let alarm = WakeupAlarm::new(Arc::downgrade(&wake_message_fd))?;
         Ok(Ring {
-            has_no_iowait_flag: uring.params().is_feature_no_iowait(),
+            supports_no_iowait: uring.params().is_feature_no_iowait(),
             uring,
-            queued: VecDeque::from([eventfd_read(&alarm)]),
-            shared_fd,
+            queued: VecDeque::from([eventfd_read_entry(&alarm)]),
+            wake_message_fd,
             alarm,
             wake_targets: WakeTargets::default(),
         })
     }
 
-    pub(crate) fn alarm(&self) -> &Arc<Alarm> {
+    pub(crate) fn alarm(&self) -> &Arc<WakeupAlarm> {
         &self.alarm
     }
 
     /// Wakes the executor of `alarm` at the next submission. The message is queued ahead of the I/O operations, which
     /// may take long to submit.
-    pub(crate) fn wake(&mut self, alarm: &Arc<Alarm>) {
-        match self.wake_targets.message_to(alarm) {
+    pub(crate) fn wake_executor(&mut self, alarm: &Arc<WakeupAlarm>) {
+        match self.wake_targets.wake_message_for(alarm) {
             Some(message) => self.queued.push_front(message),
             None => alarm.write_eventfd(),
         }
@@ -83,11 +83,11 @@ impl Ring {
     /// # Safety
     /// The call's memory must stay valid until its completion.
     pub(crate) unsafe fn begin(&mut self, id: u64, call: Call) {
-        self.queued.push_back(call.to_entry().user_data(id));
+        self.queued.push_back(call.to_ring_entry().user_data(id));
     }
 
     pub(crate) fn cancel(&mut self, id: u64) {
-        self.queued.push_back(opcode::AsyncCancel::new(id).build().user_data(IGNORED));
+        self.queued.push_back(opcode::AsyncCancel::new(id).build().user_data(IGNORED_COMPLETION_ID));
     }
 
     /// Submits the queued operations, and waits up to `timeout` for a completion.
@@ -104,10 +104,10 @@ impl Ring {
             self.submit_only()
         } else if awaits_disk {
             self.submit_and_wait(timeout, EnterFlags::empty())
-        } else if self.has_no_iowait_flag {
+        } else if self.supports_no_iowait {
             self.submit_and_wait(timeout, EnterFlags::NO_IOWAIT)
         } else {
-            self.submit_and_poll(timeout)
+            self.submit_and_ppoll(timeout)
         };
         if let Err(error) = entered {
             const TRANSIENT_ERRORS: [i32; 5] = [libc::ETIME, libc::EINTR, libc::EBUSY, libc::EAGAIN, libc::ENOMEM];
@@ -136,24 +136,24 @@ impl Ring {
 
     /// Submits, and then waits with ppoll(2) on the ring's descriptor. That costs one more system call than waiting in
     /// `io_uring_enter`, but the wait does not count as iowait.
-    fn submit_and_poll(&mut self, timeout: Duration) -> io::Result<()> {
+    fn submit_and_ppoll(&mut self, timeout: Duration) -> io::Result<()> {
         self.submit_only()?;
         let is_submitted = self.uring.submission().is_empty();
         if is_submitted && self.uring.completion().is_empty() {
-            await_readable(&self.shared_fd, timeout);
+            block_until_readable(&self.wake_message_fd, timeout);
         }
         Ok(())
     }
 
-    /// Passes the id and the result of each completed operation to `complete`.
-    pub(crate) fn take_completions(&mut self, mut complete: impl FnMut(u64, i32)) {
+    /// Passes the id and the result of each completed operation to `on_completion`.
+    pub(crate) fn take_completions(&mut self, mut on_completion: impl FnMut(u64, i32)) {
         loop {
             for completion in self.uring.completion() {
                 match completion.user_data() {
-                    IGNORED => {}
-                    ALARM_READ => self.queued.push_back(eventfd_read(&self.alarm)),
-                    message @ alarm::FIRST_MESSAGE_ID.. => self.wake_targets.on_refused(message),
-                    id => complete(id, completion.result()),
+                    IGNORED_COMPLETION_ID => {}
+                    EVENTFD_READ_ID => self.queued.push_back(eventfd_read_entry(&self.alarm)),
+                    message @ alarm::FIRST_WAKE_MESSAGE_ID.. => self.wake_targets.on_message_failed(message),
+                    id => on_completion(id, completion.result()),
                 }
             }
             // The kernel holds back completions that did not fit into the queue. Fetch those too, or else a timeout
@@ -165,15 +165,16 @@ impl Ring {
     }
 }
 
-fn eventfd_read(alarm: &Alarm) -> squeue::Entry {
+fn eventfd_read_entry(alarm: &WakeupAlarm) -> squeue::Entry {
     /// The buffer into which the kernel reads the eventfd's counter. It is static so that it outlives every ring.
-    static DISCARDED: AtomicU64 = AtomicU64::new(0);
-    opcode::Read::new(Fd(alarm.as_raw_fd()), DISCARDED.as_ptr().cast(), 8).build().user_data(ALARM_READ)
+    static UNREAD_COUNTER: AtomicU64 = AtomicU64::new(0);
+    opcode::Read::new(Fd(alarm.as_raw_fd()), UNREAD_COUNTER.as_ptr().cast(), 8).build().user_data(EVENTFD_READ_ID)
 }
 
-/// Checks that the kernel knows all operations of an executor, and that this process may enter the ring.
-fn probe(uring: &IoUring) -> io::Result<()> {
-    const OPERATIONS: [(&str, u8); 9] = [
+/// Checks that the kernel supports each io_uring operation that an executor uses, and that this process may call
+/// `io_uring_enter`.
+fn check_kernel_support(uring: &IoUring) -> io::Result<()> {
+    const REQUIRED_OPERATIONS: [(&str, u8); 9] = [
         ("poll", opcode::PollAdd::CODE),
         ("read", opcode::Read::CODE),
         ("write", opcode::Write::CODE),
@@ -186,7 +187,7 @@ fn probe(uring: &IoUring) -> io::Result<()> {
     ];
     let mut known = io_uring::Probe::new();
     uring.submitter().register_probe(&mut known)?;
-    if let Some((name, _)) = OPERATIONS.iter().find(|(_, code)| !known.is_supported(*code)) {
+    if let Some((name, _)) = REQUIRED_OPERATIONS.iter().find(|(_, code)| !known.is_supported(*code)) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("it lacks the operation {name}")));
     }
     uring.submit().map(drop)

@@ -13,7 +13,7 @@ use std::io;
 use futures_util::future::Either;
 use glommio::LocalExecutor;
 
-use crate::Mode;
+use crate::IoMode;
 
 pub(crate) enum Scheduler {
     Glommio(LocalExecutor),
@@ -21,15 +21,15 @@ pub(crate) enum Scheduler {
 }
 
 impl Scheduler {
-    pub(crate) fn new(mode: Mode) -> io::Result<Scheduler> {
+    pub(crate) fn new(mode: IoMode) -> io::Result<Scheduler> {
         match mode {
-            Mode::IoUring => with_glommio::create().map(Scheduler::Glommio),
-            Mode::Epoll => Ok(Scheduler::Plain),
+            IoMode::IoUring => with_glommio::create_executor().map(Scheduler::Glommio),
+            IoMode::Epoll => Ok(Scheduler::Plain),
         }
     }
 
-    /// Runs `main`, and `driver` beside it until `main` ends. Then polls the tasks until none is runnable, and leaks
-    /// those that wait.
+    /// Runs `main`, and runs the task `driver`, which does the I/O, until `main` ends. After that, the other tasks are
+    /// polled until none is runnable. Tasks that are still waiting then are leaked.
     pub(crate) fn run<T>(&self, driver: impl Future<Output = ()> + 'static, main: impl Future<Output = T>) -> T {
         match self {
             Scheduler::Glommio(tasks) => tasks.run(async move {
@@ -43,7 +43,7 @@ impl Scheduler {
 
 /// Starts a task, and polls it once. The task keeps running if the returned future is dropped.
 pub(crate) fn spawn<T: 'static>(task: impl Future<Output = T> + 'static) -> impl Future<Output = Option<T>> {
-    match plain::is_running() {
+    match plain::runs_on_this_thread() {
         false => Either::Left(glommio::spawn_local(task).detach()),
         true => Either::Right(plain::spawn(Box::pin(task))),
     }

@@ -17,12 +17,12 @@ use super::*;
 const MS: Duration = Duration::from_millis(1);
 
 /// The modes to test: the one that this machine would choose, and epoll, which works everywhere.
-fn modes() -> [Mode; 2] {
-    let has_ring = Executor::new(Mode::IoUring, HelperThreads::UNCONFINED).is_ok();
-    [if has_ring { Mode::IoUring } else { Mode::Epoll }, Mode::Epoll]
+fn modes() -> [IoMode; 2] {
+    let has_ring = Executor::new(IoMode::IoUring, HelperThreads::UNCONFINED).is_ok();
+    [if has_ring { IoMode::IoUring } else { IoMode::Epoll }, IoMode::Epoll]
 }
 
-fn run<T>(mode: Mode, main: impl Future<Output = T>) -> T {
+fn run<T>(mode: IoMode, main: impl Future<Output = T>) -> T {
     Executor::new(mode, HelperThreads::UNCONFINED).unwrap().run(Duration::ZERO, main)
 }
 

@@ -11,7 +11,7 @@ use std::{io, thread};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, unbounded};
 
-use crate::alarm::Alarm;
+use crate::alarm::WakeupAlarm;
 use crate::call::FileCall;
 use crate::{FOREVER, Processors};
 
@@ -19,9 +19,9 @@ use crate::{FOREVER, Processors};
 /// not work: the channel gives each call to the thread that has waited longest, so a trickle of calls would keep all
 /// threads alive.
 const EXTRA_WORKER_LIFETIME: Duration = Duration::from_secs(5);
-/// The stack size of a worker, which is small because a worker only makes system calls. The C library also places the
-/// thread-local variables in it.
-const STACK_BYTES: usize = 256 << 10;
+/// The stack size of a worker thread, which is small because a worker only makes system calls. It must also hold the
+/// thread-local variables, which the C library places there.
+const WORKER_STACK_BYTES: usize = 256 << 10;
 
 /// A pool of threads that make blocking system calls on files for one executor.
 pub(crate) struct Workers {
@@ -29,12 +29,12 @@ pub(crate) struct Workers {
     /// The id and the result of each job that is done.
     results: Receiver<(u64, i32)>,
     shared: Arc<WorkerContext>,
-    in_flight: usize,
+    calls_in_flight: usize,
     threads_max: usize,
 }
 
 struct Job {
-    id: u64,
+    operation_id: u64,
     file: RawFd,
     call: FileCall,
 }
@@ -43,19 +43,28 @@ struct WorkerContext {
     jobs: Receiver<Job>,
     results: Sender<(u64, i32)>,
     /// The number of worker threads that are alive and will still take jobs.
-    threads: AtomicUsize,
-    alarm: Arc<Alarm>,
+    thread_count: AtomicUsize,
+    alarm: Arc<WakeupAlarm>,
     processors: Option<Processors>,
 }
 
 impl Workers {
     /// Starts a pool with one permanent thread. A worker wakes the executor through `alarm` after each call.
-    pub(crate) fn start(processors: Option<Processors>, threads_max: usize, alarm: Arc<Alarm>) -> io::Result<Workers> {
+    pub(crate) fn start(
+        processors: Option<Processors>,
+        threads_max: usize,
+        alarm: Arc<WakeupAlarm>,
+    ) -> io::Result<Workers> {
         let (jobs, waiting) = unbounded();
         let (done, results) = unbounded();
-        let shared =
-            Arc::new(WorkerContext { jobs: waiting, results: done, threads: AtomicUsize::new(0), alarm, processors });
-        let workers = Workers { jobs, results, shared, in_flight: 0, threads_max };
+        let shared = Arc::new(WorkerContext {
+            jobs: waiting,
+            results: done,
+            thread_count: AtomicUsize::new(0),
+            alarm,
+            processors,
+        });
+        let workers = Workers { jobs, results, shared, calls_in_flight: 0, threads_max };
         workers.add_thread(FOREVER)?;
         Ok(workers)
     }
@@ -63,18 +72,18 @@ impl Workers {
     /// # Safety
     /// The call's memory and file must stay valid until its completion.
     pub(crate) unsafe fn begin(&mut self, id: u64, file: RawFd, call: FileCall) {
-        self.jobs.send(Job { id, file, call }).expect("`shared` has the receiver");
-        self.in_flight += 1;
+        self.jobs.send(Job { operation_id: id, file, call }).expect("`shared` has the receiver");
+        self.calls_in_flight += 1;
         self.add_threads_for_backlog();
     }
 
-    pub(crate) fn take_completions(&mut self, mut complete: impl FnMut(u64, i32)) {
-        let before = self.in_flight;
+    pub(crate) fn take_completions(&mut self, mut on_completion: impl FnMut(u64, i32)) {
+        let before = self.calls_in_flight;
         for (id, result) in self.results.try_iter() {
-            self.in_flight -= 1;
-            complete(id, result);
+            self.calls_in_flight -= 1;
+            on_completion(id, result);
         }
-        if self.in_flight < before {
+        if self.calls_in_flight < before {
             // Try again to add threads: the system's limit on tasks may have refused them when the waiting calls were
             // queued.
             self.add_threads_for_backlog();
@@ -83,40 +92,42 @@ impl Workers {
 
     /// Starts threads until each unfinished call has one, or the system refuses.
     fn add_threads_for_backlog(&self) {
-        let wanted = || (self.in_flight - self.results.len()).min(self.threads_max);
-        while self.shared.threads.load(SeqCst) < wanted() && self.add_thread(EXTRA_WORKER_LIFETIME).is_ok() {}
+        let wanted = || (self.calls_in_flight - self.results.len()).min(self.threads_max);
+        while self.shared.thread_count.load(SeqCst) < wanted() && self.add_thread(EXTRA_WORKER_LIFETIME).is_ok() {}
     }
 
-    fn add_thread(&self, life: Duration) -> io::Result<()> {
+    fn add_thread(&self, lifetime: Duration) -> io::Result<()> {
         let shared = self.shared.clone();
-        thread::Builder::new().stack_size(STACK_BYTES).spawn(move || shared.work(Instant::now() + life))?;
-        self.shared.threads.fetch_add(1, SeqCst);
+        thread::Builder::new()
+            .stack_size(WORKER_STACK_BYTES)
+            .spawn(move || shared.run_jobs(Instant::now() + lifetime))?;
+        self.shared.thread_count.fetch_add(1, SeqCst);
         Ok(())
     }
 }
 
 impl WorkerContext {
-    fn work(&self, end: Instant) {
+    fn run_jobs(&self, retire_at: Instant) {
         let _runs_anyway = self.processors.as_ref().map(Processors::bind_this_thread);
-        while let Some(Job { id, file, call }) = self.next_job(end) {
-            // SAFETY: see `Workers::begin`.
-            let result = unsafe { call.make(file) };
+        while let Some(Job { operation_id: id, file, call }) = self.next_job(retire_at) {
+            // SAFETY: the caller of `Workers::begin` keeps the call's memory and file valid until its completion.
+            let result = unsafe { call.run_blocking(file) };
             let _executor_has_ended = self.results.send((id, result));
             self.alarm.write_eventfd();
         }
     }
 
-    /// Waits for the next job. Returns `None` if the calling worker must end, because `end` has passed or the pool was
-    /// dropped.
-    fn next_job(&self, end: Instant) -> Option<Job> {
-        match self.jobs.recv_deadline(end) {
+    /// Waits for the next job. Returns `None` if the calling worker must end, because `retire_at` has passed or the
+    /// pool was dropped.
+    fn next_job(&self, retire_at: Instant) -> Option<Job> {
+        match self.jobs.recv_deadline(retire_at) {
             Ok(job) => Some(job),
             Err(RecvTimeoutError::Disconnected) => None,
             Err(RecvTimeoutError::Timeout) => {
-                self.threads.fetch_sub(1, SeqCst);
-                // Look once more: the executor may just have sent a job, and started no thread for it because this one
-                // was still counted.
-                self.jobs.try_recv().ok().inspect(|_| _ = self.threads.fetch_add(1, SeqCst))
+                self.thread_count.fetch_sub(1, SeqCst);
+                // Check the queue once more before this thread ends. The executor may just have sent a job, and started
+                // no thread for it because this thread was still counted.
+                self.jobs.try_recv().ok().inspect(|_| _ = self.thread_count.fetch_add(1, SeqCst))
             }
         }
     }
@@ -131,23 +142,23 @@ mod tests {
 
     #[test]
     fn a_backlog_gains_threads_up_to_their_limit() {
-        let mut workers = Workers::start(None, 4, Alarm::new(Weak::new()).unwrap()).unwrap();
+        let mut workers = Workers::start(None, 4, WakeupAlarm::new(Weak::new()).unwrap()).unwrap();
         // Pretend that ten calls are waiting, for which the system has refused to start threads.
-        workers.in_flight = 10;
+        workers.calls_in_flight = 10;
         workers.shared.results.send((7, 0)).unwrap();
         workers.take_completions(|_, _| {});
-        assert_eq!(workers.shared.threads.load(SeqCst), 4);
+        assert_eq!(workers.shared.thread_count.load(SeqCst), 4);
     }
 
     #[test]
     fn further_threads_end_although_calls_keep_coming() {
-        let mut workers = Workers::start(None, 64, Alarm::new(Weak::new()).unwrap()).unwrap();
+        let mut workers = Workers::start(None, 64, WakeupAlarm::new(Weak::new()).unwrap()).unwrap();
         (0..8).for_each(|_| workers.add_thread(Duration::from_millis(200)).unwrap());
         let file = tempfile::tempfile().unwrap();
-        while workers.shared.threads.load(SeqCst) > 1 {
+        while workers.shared.thread_count.load(SeqCst) > 1 {
             // SAFETY: a flush uses no memory, and is complete before the file is closed.
             unsafe { workers.begin(7, file.as_raw_fd(), FileCall::Flush) };
-            while workers.in_flight > 0 {
+            while workers.calls_in_flight > 0 {
                 workers.take_completions(|id, result| assert_eq!((id, result), (7, 0)));
                 thread::yield_now();
             }

@@ -34,7 +34,7 @@ pub use empty::{begin_gap_at, write_gap_within};
 pub use imported::{ImportedError, check_imported};
 pub use iterate::{BadBatch, Batches, batches};
 pub use marker::{marker, read_marker};
-pub use narrow::{Unpacked, narrowed, packed, unpacked};
+pub use narrow::{DecompressedRecords, compress_fast, copy_with_offsets, decompress_offsets};
 pub use produced::correct;
 pub use produced::{Produced, ProducedError, ProducedLimits};
 pub use recompress::recompress;

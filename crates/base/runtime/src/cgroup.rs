@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Reads a file; `None` if that fails. Tests replace it.
+/// A function that reads a file, and returns `None` if that fails. Tests pass one that serves made-up files.
 pub(crate) type ReadFile<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 pub(crate) fn read_file(path: &Path) -> Option<String> {
@@ -15,7 +15,7 @@ pub(crate) fn read_file(path: &Path) -> Option<String> {
 }
 
 /// Finds the line of `text` that starts with the word `name`, and parses the number after that word.
-pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
+pub(crate) fn number_after_word(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(|mut words| (words.next() == Some(name)).then(|| words.next()?.parse().ok())?)
 }
@@ -27,17 +27,21 @@ pub(crate) enum Version {
 }
 
 /// The directories of the cgroups in which `controller` may limit this process, from its own up to the root.
-pub(crate) fn find(read: ReadFile, controller: &str) -> Vec<(PathBuf, Version)> {
+pub(crate) fn own_and_ancestor_dirs(read: ReadFile, controller: &str) -> Vec<(PathBuf, Version)> {
     let mounts = read(Path::new("/proc/self/mountinfo")).unwrap_or_default();
-    let own = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    mounts.lines().filter_map(|mount| dirs_under_mount(mount, &own, controller)).flatten().collect()
+    let own_cgroups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    mounts
+        .lines()
+        .filter_map(|mountinfo_line| cgroup_dirs_in_mount(mountinfo_line, &own_cgroups, controller))
+        .flatten()
+        .collect()
 }
 
 /// Returns this process's cgroup directory and its ancestors within one mount, or `None` if that is no cgroup mount for
-/// `controller`. `mount` is a line of /proc/self/mountinfo, and `own` is the text of /proc/self/cgroup: see
-/// proc_pid_mountinfo(5) and cgroups(7).
-fn dirs_under_mount(mount: &str, own: &str, controller: &str) -> Option<Vec<(PathBuf, Version)>> {
-    let (place, kind) = mount.split_once(" - ")?;
+/// `controller`. `mountinfo_line` is a line of /proc/self/mountinfo, and `own_cgroups` is the text of
+/// /proc/self/cgroup: see proc_pid_mountinfo(5) and cgroups(7).
+fn cgroup_dirs_in_mount(mountinfo_line: &str, own_cgroups: &str, controller: &str) -> Option<Vec<(PathBuf, Version)>> {
+    let (place, kind) = mountinfo_line.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
     let root = place.next()?;
     let mount_point = Path::new(place.next()?);
@@ -49,11 +53,12 @@ fn dirs_under_mount(mount: &str, own: &str, controller: &str) -> Option<Vec<(Pat
     };
     // Lines are `ID:CONTROLLERS:PATH`. Version 2 has an empty list of controllers.
     let listed = if version == Version::V2 { "" } else { controller };
-    let path = own.lines().find_map(|line| {
+    let path = own_cgroups.lines().find_map(|line| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
         controllers.split(',').any(|name| name == listed).then_some(path)
     })?;
-    // In a container, the mount may start at the process's own cgroup, or show another part of the hierarchy.
+    // In a container, the mount may show only a subtree of the cgroups, which begins at `root`. So make the process's
+    // path relative to `root`. If the path lies outside that subtree, use the mount point itself.
     let below = Path::new(path).strip_prefix(root).unwrap_or(Path::new(""));
     let below = mount_point.join(below);
     let dirs = below.ancestors().take_while(|dir| dir.starts_with(mount_point));
@@ -63,10 +68,10 @@ fn dirs_under_mount(mount: &str, own: &str, controller: &str) -> Option<Vec<(Pat
 /// A cgroup's limit on processor time, and how often the cgroup has reached it.
 #[derive(Debug, PartialEq)]
 pub struct CpuLimit {
-    pub processors: f64,
+    pub quota_processors: f64,
     pub periods: u64,
     pub throttled_periods: u64,
-    pub throttled: Duration,
+    pub throttled_time: Duration,
 }
 
 /// Returns the lowest limit on processor time among the cgroups of this process, if any has one.
@@ -75,8 +80,9 @@ pub fn cpu_limit() -> Option<CpuLimit> {
 }
 
 fn tightest_cpu_limit(read: ReadFile) -> Option<CpuLimit> {
-    let limits = find(read, "cpu").into_iter().filter_map(|(dir, version)| cpu_limit_in(read, &dir, version));
-    limits.min_by(|one, other| one.processors.total_cmp(&other.processors))
+    let limits =
+        own_and_ancestor_dirs(read, "cpu").into_iter().filter_map(|(dir, version)| cpu_limit_in(read, &dir, version));
+    limits.min_by(|one, other| one.quota_processors.total_cmp(&other.quota_processors))
 }
 
 fn cpu_limit_in(read: ReadFile, dir: &Path, version: Version) -> Option<CpuLimit> {
@@ -85,16 +91,21 @@ fn cpu_limit_in(read: ReadFile, dir: &Path, version: Version) -> Option<CpuLimit
         Version::V1 => format!("{} {}", file("cpu.cfs_quota_us")?, file("cpu.cfs_period_us")?),
         Version::V2 => file("cpu.max")?,
     };
-    // Without a limit, the quota is "-1" or "max".
+    // If the cgroup has no limit, its quota reads "-1" or "max". Neither parses as a `u64`, so this returns `None`.
     let mut numbers = limit.split_whitespace().map_while(|word| word.parse::<u64>().ok());
     let processors = numbers.next()? as f64 / numbers.next()? as f64;
     let stat = file("cpu.stat")?;
-    let throttled = match version {
-        Version::V1 => Duration::from_nanos(field(&stat, "throttled_time")?),
-        Version::V2 => Duration::from_micros(field(&stat, "throttled_usec")?),
+    let throttled_time = match version {
+        Version::V1 => Duration::from_nanos(number_after_word(&stat, "throttled_time")?),
+        Version::V2 => Duration::from_micros(number_after_word(&stat, "throttled_usec")?),
     };
-    let periods = field(&stat, "nr_periods")?;
-    Some(CpuLimit { processors, periods, throttled_periods: field(&stat, "nr_throttled")?, throttled })
+    let periods = number_after_word(&stat, "nr_periods")?;
+    Some(CpuLimit {
+        quota_processors: processors,
+        periods,
+        throttled_periods: number_after_word(&stat, "nr_throttled")?,
+        throttled_time,
+    })
 }
 
 #[cfg(test)]
@@ -121,10 +132,10 @@ mod tests {
         ];
         for files in [v1, v2] {
             let read = |path: &Path| files.iter().find(|file| Path::new(file.0) == path).map(|file| file.1.to_owned());
-            let throttled = Duration::from_millis(7);
+            let throttled_time = Duration::from_millis(7);
             assert_eq!(
                 tightest_cpu_limit(&read),
-                Some(CpuLimit { processors: 1.5, periods: 9, throttled_periods: 4, throttled })
+                Some(CpuLimit { quota_processors: 1.5, periods: 9, throttled_periods: 4, throttled_time })
             );
         }
     }

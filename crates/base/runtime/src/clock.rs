@@ -24,7 +24,8 @@ pub(super) fn wall_ms() -> i64 {
     (read_ns(ClockId::Realtime) / NS_PER_MS) as i64
 }
 
-/// Returns the wall clock in ms. It reuses this thread's last reading, unless that millisecond had ended by `now`.
+/// Returns the wall clock in ms. This thread's previous reading is reused if the monotonic time `now` still lies within
+/// the millisecond of that reading.
 pub(super) fn cached_wall_ms(now: Monotonic) -> i64 {
     thread_local!(static LAST: Cell<(i64, Monotonic)> = const { Cell::new((0, Monotonic(0))) });
     if now >= LAST.get().1 {

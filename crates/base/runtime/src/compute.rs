@@ -19,10 +19,10 @@ use crate::{Rt, clock};
 /// Maximum number of jobs that wait in each queue.
 const JOBS_MAX: usize = 16 << 10;
 /// The threads of [`Rt::call_library`] count as blocked once they have been busy for this long without finishing a job.
-pub const LIBRARY_SILENCE_MAX: Duration = Duration::from_secs(5);
+pub const LIBRARY_CALLS_STUCK_AFTER: Duration = Duration::from_secs(5);
 
-static COMPUTE: Pool = Pool::new("compute");
-static LIBRARY: Pool = Pool::new("library");
+static COMPUTE_POOL: Pool = Pool::new("compute");
+static LIBRARY_CALL_POOL: Pool = Pool::new("library");
 
 /// The priority of a job on the compute threads. Jobs for other brokers run before jobs for clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub enum Urgency {
 pub enum LibraryCallError {
     /// Too many jobs wait, or the threads cannot start.
     Busy,
-    /// The threads have finished no job for [`LIBRARY_SILENCE_MAX`].
+    /// The threads have finished no job for [`LIBRARY_CALLS_STUCK_AFTER`].
     Blocked,
 }
 
@@ -45,98 +45,104 @@ type Job = Box<dyn FnOnce() + Send>;
 /// A set of threads with a queue of jobs for each [`Urgency`].
 struct Pool {
     thread_name: &'static str,
-    work: Mutex<PoolState>,
-    queued: Condvar,
+    state: Mutex<PoolState>,
+    job_queued: Condvar,
 }
 
 struct PoolState {
     /// The number of threads that have yet to start; `None` before the first attempt.
-    missing_threads: Option<usize>,
-    /// The waiting jobs of each urgency, by the number of their arrival.
-    queues: [BTreeMap<u64, Job>; 2],
-    arrivals: u64,
-    /// The number of threads that have no job.
-    free_threads: usize,
-    /// When a job last ended, or arrived while a thread was free.
-    last_progress: Monotonic,
+    threads_to_start: Option<usize>,
+    /// One queue of waiting jobs for each [`Urgency`]. The keys are job numbers, which count up in the order of
+    /// arrival.
+    jobs_by_urgency: [BTreeMap<u64, Job>; 2],
+    last_job_number: u64,
+    idle_threads: usize,
+    /// When a job last ended, or last arrived while a thread was idle. If this was long ago although a job is waiting,
+    /// the threads are stuck.
+    last_progress_at: Monotonic,
 }
 
 /// The handle of a queued job. Dropping it removes the job from its queue, unless a thread has already taken it.
 struct QueuedJob {
     pool: &'static Pool,
     urgency: Urgency,
-    number: u64,
+    job_number: u64,
 }
 
 impl Drop for QueuedJob {
     fn drop(&mut self) {
-        // The binding makes the job drop after the lock is released.
-        let _job = self.pool.work().queues[self.urgency as usize].remove(&self.number);
+        // Bind the removed job to a variable, so that its destructor runs only after the lock is released.
+        let _job = self.pool.lock_state().jobs_by_urgency[self.urgency as usize].remove(&self.job_number);
     }
 }
 
 impl Pool {
     const fn new(thread_name: &'static str) -> Pool {
-        let queues = [BTreeMap::new(), BTreeMap::new()];
-        let work =
-            PoolState { missing_threads: None, queues, arrivals: 0, free_threads: 0, last_progress: Monotonic(0) };
-        Pool { thread_name, work: Mutex::new(work), queued: Condvar::new() }
+        let jobs_by_urgency = [BTreeMap::new(), BTreeMap::new()];
+        let state = PoolState {
+            threads_to_start: None,
+            jobs_by_urgency,
+            last_job_number: 0,
+            idle_threads: 0,
+            last_progress_at: Monotonic(0),
+        };
+        Pool { thread_name, state: Mutex::new(state), job_queued: Condvar::new() }
     }
 
-    fn work(&self) -> MutexGuard<'_, PoolState> {
-        self.work.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, PoolState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts the threads that do not run yet: one for every eight processors, at least one.
-    fn start(&'static self) -> io::Result<()> {
-        let mut state = self.work();
-        let PoolState { missing_threads, free_threads, .. } = &mut *state;
-        let missing = missing_threads.get_or_insert_with(|| crate::usable_processors().div_ceil(8));
+    fn start_threads(&'static self) -> io::Result<()> {
+        let mut state = self.lock_state();
+        let PoolState { threads_to_start, idle_threads, .. } = &mut *state;
+        let missing = threads_to_start.get_or_insert_with(|| crate::usable_processors().div_ceil(8));
         while *missing > 0 {
             // The lock is held, so the new thread cannot take a job before it is counted as free.
-            reactor::spawn_unpinned(self.thread_name, || self.serve())?;
-            *free_threads += 1;
+            reactor::spawn_unpinned(self.thread_name, || self.run_jobs())?;
+            *idle_threads += 1;
             *missing -= 1;
         }
         Ok(())
     }
 
-    fn serve(&self) {
+    fn run_jobs(&self) {
         crate::give_way_to_executors();
         loop {
             self.take_job()();
-            let mut work = self.work();
-            work.free_threads += 1;
-            work.last_progress = clock::now();
+            let mut state = self.lock_state();
+            state.idle_threads += 1;
+            state.last_progress_at = clock::now();
         }
     }
 
     fn take_job(&self) -> Job {
-        let mut work = self.work();
+        let mut state = self.lock_state();
         loop {
-            if let Some((_, job)) = work.queues.iter_mut().find_map(BTreeMap::pop_first) {
-                work.free_threads -= 1;
+            if let Some((_, job)) = state.jobs_by_urgency.iter_mut().find_map(BTreeMap::pop_first) {
+                state.idle_threads -= 1;
                 return job;
             }
-            work = self.queued.wait(work).unwrap_or_else(PoisonError::into_inner);
+            state = self.job_queued.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
     /// Queues a job, and returns its handle. Returns `None` if the queue is full.
     fn enqueue(&'static self, urgency: Urgency, job: Job) -> Option<QueuedJob> {
-        let mut work = self.work();
-        if work.queues[urgency as usize].len() >= JOBS_MAX {
+        let mut state = self.lock_state();
+        if state.jobs_by_urgency[urgency as usize].len() >= JOBS_MAX {
             return None;
         }
-        if work.free_threads > 0 {
-            work.last_progress = clock::now();
+        if state.idle_threads > 0 {
+            state.last_progress_at = clock::now();
         }
-        work.arrivals += 1;
-        let number = work.arrivals;
-        work.queues[urgency as usize].insert(number, job);
-        drop(work);
-        self.queued.notify_one();
-        Some(QueuedJob { pool: self, urgency, number })
+        state.last_job_number += 1;
+        let job_number = state.last_job_number;
+        state.jobs_by_urgency[urgency as usize].insert(job_number, job);
+        drop(state);
+        self.job_queued.notify_one();
+        Some(QueuedJob { pool: self, urgency, job_number })
     }
 
     async fn run<T: Send + 'static>(
@@ -144,18 +150,18 @@ impl Pool {
         urgency: Urgency,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        self.start().ok()?;
+        self.start_threads().ok()?;
         let (sender, outcome) = oneshot::channel();
         let _queued = self.enqueue(urgency, Box::new(move || _ = sender.send(work())))?;
         outcome.await.ok()
     }
 
-    /// Resolves once the pool has made no progress for `time`. A long queue is fine as long as jobs finish. The time
-    /// counts from the pool's last progress and not from this call: a client with a shorter timeout would otherwise
-    /// leave and retry for ever, and the blockage would never be reported.
+    /// Resolves once the pool's threads have made no progress for `time`. A long queue does not count as stuck as long
+    /// as jobs finish. The time is measured from the pool's last progress, and not from this call. Otherwise a client
+    /// whose timeout is shorter than `time` would always give up first, and the stuck pool would never be reported.
     async fn until_stuck_for(&self, time: Duration) {
         loop {
-            let left = time.saturating_sub(clock::now().since(self.work().last_progress));
+            let left = time.saturating_sub(clock::now().since(self.lock_state().last_progress_at));
             if left.is_zero() {
                 return;
             }
@@ -164,22 +170,22 @@ impl Pool {
     }
 }
 
-/// Starts the threads of [`compute`]. Call this before the executors start, because their workers may use up the limit
-/// on threads.
+/// Starts the threads of [`compute`]. Call this before the executors start, because the executors' I/O workers may use
+/// up the system's limit on threads.
 pub fn start_compute_threads() -> io::Result<()> {
-    COMPUTE.start()
+    COMPUTE_POOL.start_threads()
 }
 
 /// Starts the threads of [`Rt::call_library`]. Like [`start_compute_threads`], this must run before the executors
 /// start.
 pub fn start_library_threads() -> io::Result<()> {
-    LIBRARY.start()
+    LIBRARY_CALL_POOL.start_threads()
 }
 
 /// Runs `work` on a compute thread. Returns `None` if too many jobs wait, or the threads cannot start. Any kind of
 /// executor may call it.
 pub async fn compute<T: Send + 'static>(urgency: Urgency, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    COMPUTE.run(urgency, work).await
+    COMPUTE_POOL.run(urgency, work).await
 }
 
 impl Rt {
@@ -195,8 +201,8 @@ impl Rt {
         }
     }
 
-    /// Runs a call into a C library that may block on a file or its lock, such as Kerberos, for a client. It uses other
-    /// threads than [`Rt::compute`], and gives up if those are blocked.
+    /// Runs `call` on a thread for calls into C libraries, such as Kerberos, that may block on a file or a file lock.
+    /// These threads are separate from those of [`Rt::compute`]. Fails if they are all stuck, or have too many jobs.
     pub async fn call_library<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> T + Send + 'static,
@@ -204,9 +210,9 @@ impl Rt {
         if let Rt::Sim(sim) = self {
             return Ok(sim.unblock(call).await);
         }
-        let served = async { LIBRARY.run(Urgency::Client, call).await.ok_or(LibraryCallError::Busy) };
+        let served = async { LIBRARY_CALL_POOL.run(Urgency::Client, call).await.ok_or(LibraryCallError::Busy) };
         let blocked = async {
-            LIBRARY.until_stuck_for(LIBRARY_SILENCE_MAX).await;
+            LIBRARY_CALL_POOL.until_stuck_for(LIBRARY_CALLS_STUCK_AFTER).await;
             Err(LibraryCallError::Blocked)
         };
         or(served, blocked).await

@@ -38,7 +38,7 @@ use uuid::Uuid;
 pub use backoff::Backoff;
 pub use cgroup::{CpuLimit, cpu_limit};
 pub use compute::{
-    LIBRARY_SILENCE_MAX, LibraryCallError, Urgency, compute, start_compute_threads, start_library_threads,
+    LIBRARY_CALLS_STUCK_AFTER, LibraryCallError, Urgency, compute, start_compute_threads, start_library_threads,
 };
 pub use io_uring::{IoUringUse, NoIoUring, memlock_bytes_needed};
 pub use log_limit::{LeftOut, LogLimit};
@@ -78,8 +78,8 @@ impl Rt {
         }
     }
 
-    /// The wall clock in ms, as it was at `now` or later. A caller that has just read [`Rt::now`] mostly gets a cached
-    /// value, without a second reading of a clock.
+    /// Returns the wall clock in ms, no older than the monotonic time `now`. It reuses the previous reading while `now`
+    /// lies in the same millisecond, so a caller that has just read [`Rt::now`] usually saves reading a second clock.
     #[inline]
     pub fn cached_wall_ms(&self, now: Monotonic) -> i64 {
         match self {

@@ -9,7 +9,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use crate::cgroup::{self, ReadFile, Version, field, read_file};
+use crate::cgroup::{self, ReadFile, Version, number_after_word, read_file};
 
 /// Memory that this process may use, in bytes. It is read once, so that all budgets come from the same figure.
 pub(super) fn total_bytes() -> u64 {
@@ -35,7 +35,7 @@ fn left(read: ReadFile) -> u64 {
 }
 
 fn machine_bytes(read: ReadFile, name: &str) -> Option<u64> {
-    Some(field(&read(Path::new("/proc/meminfo"))?, name)? * 1024)
+    Some(number_after_word(&read(Path::new("/proc/meminfo"))?, name)? * 1024)
 }
 
 /// A cgroup's directory, in the hierarchy that controls memory.
@@ -53,9 +53,10 @@ struct Files {
     droppable: &'static str,
 }
 
-const V1: Files =
+const V1_FILES: Files =
     Files { limits: &["memory.limit_in_bytes"], used: "memory.usage_in_bytes", droppable: "total_inactive_file" };
-const V2: Files = Files { limits: &["memory.max", "memory.high"], used: "memory.current", droppable: "inactive_file" };
+const V2_FILES: Files =
+    Files { limits: &["memory.max", "memory.high"], used: "memory.current", droppable: "inactive_file" };
 
 impl Cgroup {
     /// `None` if there is no limit: the files contain "max", or are missing because this is the root cgroup.
@@ -66,14 +67,17 @@ impl Cgroup {
     fn used(&self, read: ReadFile) -> Option<u64> {
         let used: u64 = read(&self.dir.join(self.files.used))?.trim().parse().ok()?;
         let stat = read(&self.dir.join("memory.stat")).unwrap_or_default();
-        Some(used.saturating_sub(field(&stat, self.files.droppable).unwrap_or(0)))
+        Some(used.saturating_sub(number_after_word(&stat, self.files.droppable).unwrap_or(0)))
     }
 }
 
 /// The cgroups that may limit this process's memory, from its own up to the root.
 fn cgroups(read: ReadFile) -> Vec<Cgroup> {
-    let files = |version| if version == Version::V1 { &V1 } else { &V2 };
-    cgroup::find(read, "memory").into_iter().map(|(dir, version)| Cgroup { dir, files: files(version) }).collect()
+    let files = |version| if version == Version::V1 { &V1_FILES } else { &V2_FILES };
+    cgroup::own_and_ancestor_dirs(read, "memory")
+        .into_iter()
+        .map(|(dir, version)| Cgroup { dir, files: files(version) })
+        .collect()
 }
 
 #[cfg(test)]

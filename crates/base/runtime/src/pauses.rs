@@ -8,26 +8,27 @@ use crate::Rt;
 /// `Pauses`.
 pub struct Pauses<'a> {
     rt: &'a Rt,
-    entries: u32,
+    iterations_since_check: u32,
 }
 
 impl Rt {
     pub fn pauses(&self) -> Pauses<'_> {
-        Pauses { rt: self, entries: 0 }
+        Pauses { rt: self, iterations_since_check: 0 }
     }
 }
 
 impl Pauses<'_> {
     /// Counts one iteration. Every few iterations, this yields if the executor's time slice is used up.
     pub async fn count(&mut self) {
-        let entries_per_check = match self.rt {
+        let iterations_per_check = match self.rt {
             Rt::Ring => 64,
-            // Requests in simulations have few entries, and should exercise the pauses too.
+            // Simulations check more often, because their requests have few entries, and their loops should sometimes
+            // yield too.
             Rt::Sim(_) => 4,
         };
-        self.entries += 1;
-        if self.entries == entries_per_check {
-            self.entries = 0;
+        self.iterations_since_check += 1;
+        if self.iterations_since_check == iterations_per_check {
+            self.iterations_since_check = 0;
             self.rt.yield_if_needed().await;
         }
     }
@@ -44,10 +45,10 @@ impl Pauses<'_> {
     }
 
     /// Like [`Vec::retain`], but may yield after each entry, and returns the removed entries.
-    pub async fn retain<T>(&mut self, entries: &mut Vec<T>, mut stays: impl FnMut(&T) -> bool) -> Vec<T> {
+    pub async fn retain<T>(&mut self, entries: &mut Vec<T>, mut should_keep: impl FnMut(&T) -> bool) -> Vec<T> {
         let mut removed = Vec::new();
         for entry in std::mem::replace(entries, Vec::with_capacity(entries.len())) {
-            if stays(&entry) {
+            if should_keep(&entry) {
                 entries.push(entry);
             } else {
                 removed.push(entry);

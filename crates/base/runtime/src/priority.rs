@@ -7,11 +7,11 @@
 use rustix::process::{getpid, getpriority_process, setpriority_process};
 
 /// How much higher the niceness of a background thread is than that of the main thread.
-const NICENESS: i32 = 5;
-/// The time slice of a background thread. It must exceed the kernel's default of at most 3 ms, so that executors can
-/// preempt the thread. It exceeds it only slightly, because an executor that never sleeps may have to wait for a whole
-/// slice.
-const SLICE_NS: u64 = 3_200_000;
+const NICENESS_INCREMENT: i32 = 5;
+/// The time slice of a background thread. The kernel lets a waking executor preempt a thread only if that thread has a
+/// longer slice, so this must exceed the default of at most 3 ms. It is only slightly longer, because an executor that
+/// never sleeps may have to wait until the slice ends.
+const TIME_SLICE_NS: u64 = 3_200_000;
 
 /// Lowers the scheduling priority of the calling thread, and of the threads that it starts. If the system refuses, the
 /// priority stays as it is.
@@ -22,15 +22,16 @@ pub fn give_way_to_executors() {
         // A `SCHED_BATCH` thread does not preempt an executor when it wakes.
         sched_policy: libc::SCHED_BATCH as u32,
         sched_flags: 0,
-        sched_nice: of_main_thread + NICENESS,
+        sched_nice: of_main_thread + NICENESS_INCREMENT,
         sched_priority: 0,
-        sched_runtime: SLICE_NS,
+        sched_runtime: TIME_SLICE_NS,
         sched_deadline: 0,
         sched_period: 0,
     };
     // SAFETY: the kernel only reads `attributes`, which states its own size.
     if unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) } != 0 {
-        // Fall back to setpriority(2): the seccomp profiles of earlier releases forbid sched_setattr(2).
+        // Fall back to setpriority(2), because the seccomp profiles that earlier releases of Chronik shipped forbid
+        // sched_setattr(2).
         _ = setpriority_process(None, attributes.sched_nice);
     }
 }

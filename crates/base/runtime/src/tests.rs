@@ -60,7 +60,7 @@ fn the_blocking_pool_of_a_pinned_executor_runs_on_the_processors_for_helpers() {
     let main = main_of(move |rt| async move { result.send(rt.unblock(allowed_cpus).await).expect("it listens") });
     let spec = ExecutorSpec { name: "pinned".into(), placement: Some(cpu), main };
     start(vec![spec], &Options::default()).expect("it starts").join();
-    let mut helpers = topology::Topology::of_this_process().helpers_of(cpu);
+    let mut helpers = topology::Topology::of_this_process().helper_cpus_for(cpu);
     helpers.sort_unstable();
     assert_eq!(results.recv().expect("it ran"), helpers);
 }

@@ -23,7 +23,7 @@ use super::process::allowed_cpus;
 
 const CPUS: &str = "/sys/devices/system/cpu";
 const NODES: &str = "/sys/devices/system/node";
-const ISOLATED_CPUS: &str = "/sys/devices/system/cpu/isolated";
+const ISOLATED_CPUS_PATH: &str = "/sys/devices/system/cpu/isolated";
 const SLOW_CPUS: &str = "/sys/devices/cpu_atom/cpus";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct Topology {
     /// In the order of their first processors.
     cores: Vec<Core>,
     /// The isolated processors (`isolcpus=`). The kernel never moves a thread to or from them by itself.
-    isolated: Vec<usize>,
+    isolated_cpus: Vec<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl Topology {
 
     /// The topology of the `allowed` processors, which ascend. `read` returns the contents of a file in sysfs.
     pub fn read(allowed: &[usize], read: impl Fn(&str) -> Option<String>) -> Topology {
-        let list = |path: &str| read(path).and_then(|text| parse_list(&text)).unwrap_or_default();
+        let list = |path: &str| read(path).and_then(|text| parse_cpu_list(&text)).unwrap_or_default();
         let cpus_of = |node| list(&format!("{NODES}/node{node}/cpulist")).into_iter().map(move |cpu| (cpu, node));
         let nodes: BTreeMap<usize, usize> = list(&format!("{NODES}/online")).into_iter().flat_map(cpus_of).collect();
         let slow = list(SLOW_CPUS);
@@ -71,12 +71,12 @@ impl Topology {
                 }
             }
         }
-        let isolated = list(ISOLATED_CPUS).into_iter().filter(|cpu| allowed.contains(cpu)).collect();
-        Topology { cores, isolated }
+        let isolated_cpus = list(ISOLATED_CPUS_PATH).into_iter().filter(|cpu| allowed.contains(cpu)).collect();
+        Topology { cores, isolated_cpus }
     }
 
-    pub fn isolated_processors(&self) -> usize {
-        self.isolated.len()
+    pub fn isolated_processor_count(&self) -> usize {
+        self.isolated_cpus.len()
     }
 
     pub fn processors(&self) -> usize {
@@ -104,27 +104,30 @@ impl Topology {
         Placement { metadata: Some(own.cpus[0]), shards: cpus.into_iter().map(Some).cycle().take(shards).collect() }
     }
 
-    /// The processors for the blocking pool and the workers of the executor that is pinned to `cpu`: the others of its
-    /// node. They must exclude `cpu`, because the kernel would confine io_uring's workers to that one.
+    /// Returns the processors for the helper threads (blocking pool and I/O workers) of the executor that is pinned to
+    /// `cpu`. These are the other processors of the same NUMA node. `cpu` is left out, because the kernel would
+    /// otherwise run all of io_uring's workers on `cpu` alone.
     ///
-    /// The metadata executor's helpers stay on its core, so that raft's flushes never wait behind a busy shard.
-    pub(super) fn helpers_of(&self, cpu: usize) -> Vec<usize> {
+    /// The metadata executor is the exception: its helper threads stay on its own core, so that raft's flushes never
+    /// wait behind a busy shard.
+    pub(super) fn helper_cpus_for(&self, cpu: usize) -> Vec<usize> {
         if let Some(core) = self.metadata_core().filter(|core| core.cpus[0] == cpu) {
             return core.cpus.clone();
         }
-        let node = self.node_of(cpu);
+        let node = self.cpus_on_same_node(cpu);
         let near = if node.len() > 1 { node } else { self.cores.iter().flat_map(|core| core.cpus.clone()).collect() };
         let Some(own) = near.iter().position(|other| *other == cpu).filter(|_| near.len() > 1) else { return near };
-        match self.isolated.contains(&cpu) {
-            // The kernel does not balance threads among isolated processors. Given a set of them, the helpers of all
-            // executors would stay on the first, so each executor's helpers get the next processor.
+        match self.isolated_cpus.contains(&cpu) {
+            // Give the helper threads just one processor, the next after `cpu`. The kernel does not balance threads
+            // among isolated processors, so with a larger set the helper threads of all executors would stay on the
+            // set's first processor.
             true => vec![near[(own + 1) % near.len()]],
             false => near.into_iter().filter(|other| *other != cpu).collect(),
         }
     }
 
     /// The processors on the same NUMA node as `cpu`; none if the process may not use `cpu`.
-    fn node_of(&self, cpu: usize) -> Vec<usize> {
+    fn cpus_on_same_node(&self, cpu: usize) -> Vec<usize> {
         let node = self.cores.iter().find(|core| core.cpus.contains(&cpu)).map(|core| core.node);
         self.cores.iter().filter(|core| Some(core.node) == node).flat_map(|core| core.cpus.clone()).collect()
     }
@@ -136,7 +139,8 @@ impl Topology {
 
 /// Orders processors: one of each core before any second one, fast cores before slow ones, and the nodes in turn.
 fn spread<'a>(cores: impl Iterator<Item = &'a Core>) -> Vec<usize> {
-    let (mut earlier, mut ranked) = (BTreeMap::new(), Vec::new());
+    let mut earlier = BTreeMap::new();
+    let mut ranked = Vec::new();
     for core in cores {
         for (thread, cpu) in core.cpus.iter().enumerate() {
             let turn = earlier.entry((thread, core.is_slow, core.node)).or_insert(0);
@@ -149,7 +153,7 @@ fn spread<'a>(cores: impl Iterator<Item = &'a Core>) -> Vec<usize> {
 }
 
 /// Parses a list such as `0-3,8`: see cpuset(7).
-pub fn parse_list(text: &str) -> Option<Vec<usize>> {
+pub fn parse_cpu_list(text: &str) -> Option<Vec<usize>> {
     let mut numbers = Vec::new();
     for range in text.trim().split_terminator(',') {
         let (first, last) = range.split_once('-').unwrap_or((range, range));

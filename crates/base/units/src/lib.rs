@@ -16,7 +16,8 @@ const TIMES: Units = &[
     (60_000, &["min", "m", "mins", "minute", "minutes"]),
     (1000, &["s", "sec", "secs", "second", "seconds"]),
     (1, &["ms", "msec", "millis", "millisecond", "milliseconds"]),
-    // Output takes the first unit that divides a number, so these units after `ms` are only parsed, never written.
+    // Weeks and years are only parsed, never written: formatting takes the first unit in this table that divides the
+    // number, and `ms` above divides every number.
     (7 * DAY_MS, &["w", "wk", "wks", "week", "weeks"]),
     (365 * DAY_MS, &["y", "year", "years"]),
 ];
@@ -72,19 +73,19 @@ impl Unit {
         let (amount, forms) = match self {
             // Refuse `6M`, which could mean months as well as minutes.
             Unit::Time(_) if text.contains('M') => (None, "a duration in lower case, such as 15min or 180d"),
-            Unit::Time(ms) => match parse_terms(text, TIMES) {
+            Unit::Time(ms) => match parse_amount(text, TIMES) {
                 Some(total) if total % ms != 0 => {
                     return Err(format!("give a multiple of {}", format_exactly(ms, TIMES)));
                 }
                 total => (total.map(|total| total / ms), "a duration such as 500ms, 30s, 15min, 12h or 7d"),
             },
-            Unit::Bytes => (parse_terms(text, SIZES), "a size such as 512KiB, 100MB or 10GiB"),
+            Unit::Bytes => (parse_amount(text, SIZES), "a size such as 512KiB, 100MB or 10GiB"),
             // Refuse `100Mb`, which could mean megabits as well as megabytes.
             Unit::BytesPerSecond if text.trim_end_matches("/s").ends_with('b') && text.contains(char::is_uppercase) => {
                 (None, "a rate in bytes with a capital B, such as 10MB/s")
             }
             Unit::BytesPerSecond => {
-                (parse_terms(text.trim_end_matches("/s"), SIZES), "a rate such as 10MB/s or 1GiB/s")
+                (parse_amount(text.trim_end_matches("/s"), SIZES), "a rate such as 10MB/s or 1GiB/s")
             }
         };
         let amount = text.parse().ok().or(amount).ok_or_else(|| format!("give {forms}"))?;
@@ -92,21 +93,21 @@ impl Unit {
     }
 }
 
-fn parse_terms(text: &str, units: Units) -> Option<u64> {
-    parse_terms_with(text, |name| find_unit(name, units))
+fn parse_amount(text: &str, units: Units) -> Option<u64> {
+    parse_amount_with(text, |name| unit_factor(name, units))
 }
 
-fn find_unit(name: &str, units: Units) -> Option<u64> {
+fn unit_factor(name: &str, units: Units) -> Option<u64> {
     units.iter().find(|(_, names)| names.iter().any(|it| it.eq_ignore_ascii_case(name))).map(|(unit, _)| *unit)
 }
 
 /// Adds up terms such as `1h 30min` or `1.5GiB`.
-fn parse_terms_with(mut text: &str, unit_of: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+fn parse_amount_with(mut text: &str, factor_of: impl Fn(&str) -> Option<u64>) -> Option<u64> {
     let mut total = None;
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(char::is_alphabetic)?);
         let (name, rest) = rest.split_at(rest.find(|it: char| !it.is_alphabetic()).unwrap_or(rest.len()));
-        let unit = unit_of(name)?;
+        let unit = factor_of(name)?;
         let (whole, fraction) = number.trim().split_once('.').unwrap_or((number.trim(), ""));
         let digits: u64 = format!("{whole}{fraction}").parse().ok()?;
         let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
@@ -129,27 +130,27 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 }
 
 /// As [`parse_duration`], for latencies: it also reads `500us`, and does not round to milliseconds.
-pub fn parse_fine_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_precise_duration(text: &str) -> Result<Duration, String> {
     let unit = if text.trim().parse::<f64>().is_ok() { "s" } else { "" };
     let unit_ns = |name: &str| match name {
         "us" | "µs" => Some(1000),
-        _ => find_unit(name, TIMES).map(|ms| ms * NS_PER_MS),
+        _ => unit_factor(name, TIMES).map(|ms| ms * NS_PER_MS),
     };
-    match parse_terms_with(&format!("{}{unit}", text.trim()), unit_ns) {
+    match parse_amount_with(&format!("{}{unit}", text.trim()), unit_ns) {
         Some(ns) if !text.contains('M') => Ok(Duration::from_nanos(ns)),
         _ => parse_duration(text),
     }
 }
 
-/// Parses an age such as `1h 30m`. `M` means months and `m` minutes, so the caller should show the user which time it
-/// has understood.
+/// Parses an age such as `1h 30m`. `M` means months and `m` minutes. The two are easy to confuse, so the caller should
+/// show the user the resulting time.
 pub fn parse_age(text: &str) -> Option<Duration> {
     let unit_ns = |name: &str| match AGES.iter().find(|(_, names)| names.contains(&name)) {
         Some((ns, _)) => Some(*ns),
-        None => find_unit(name, TIMES).map(|ms| ms * NS_PER_MS),
+        None => unit_factor(name, TIMES).map(|ms| ms * NS_PER_MS),
     };
     // Refuse `+5m`, which could mean a time in the future.
-    parse_terms_with(&text.replace(char::is_whitespace, ""), unit_ns)
+    parse_amount_with(&text.replace(char::is_whitespace, ""), unit_ns)
         .filter(|_| !text.contains('+'))
         .map(Duration::from_nanos)
 }

@@ -33,7 +33,7 @@ pub(crate) async fn measure(shared: Arc<Shared>) {
 pub(crate) async fn answer_clients(shared: Arc<Shared>) {
     let process_id = format!("{:032x}", Rt::Ring.random_u128());
     loop {
-        let (Question { counters, busiest }, reply) = shared.link.loads.next().await;
+        let (Question { wants_counters: counters, busiest }, reply) = shared.link.loads.next().await;
         let answer = Answer {
             broker: shared.config.process.node_id.0,
             counters: counters.then(|| counters::read(&shared, &process_id)),

@@ -197,7 +197,7 @@ impl Reporter {
             let rates = self.window.shard(number, now()).unwrap_or_default();
             Shard {
                 busy: last.busy,
-                waiting: rates.waiting,
+                waiting: rates.cpu_wait_fraction,
                 p99_ms: rates.produce_p99_ms,
                 replicas: shard.partitions_open.get(),
                 produced: last.produced,

@@ -35,7 +35,7 @@ pub struct Doubt {
 
 impl Doubt {
     pub(super) fn of_placement(process: &ProcessConfig, machine: &Machine) -> Option<Doubt> {
-        let isolated = machine.topology.isolated_processors();
+        let isolated = machine.topology.isolated_processor_count();
         let is_left_to_kernel = process.placement.metadata.is_none() && machine.topology.processors() > 1;
         (isolated > 0 && is_left_to_kernel).then(|| Doubt {
             name: "pin",

@@ -228,7 +228,7 @@ impl Config {
         Options {
             spin_before_park: self.process.spin_before_park,
             io_uring: self.process.io_uring,
-            further_dirs: self.process.data_dirs().count() - 1,
+            extra_data_dirs: self.process.data_dirs().count() - 1,
         }
     }
 

@@ -89,8 +89,8 @@ impl Renderer {
             let label = format!("shard=\"{number}\"");
             let activity = shard.cpu.activity();
             page.sample(&system::SHARD_CPU, &label, shard.cpu.read().as_secs_f64());
-            page.sample(&system::SHARD_LONGEST_TURN, &label, activity.longest_turn().as_secs_f64());
-            page.sample(&system::SHARD_SLEEPS, &label, activity.sleeps());
+            page.sample(&system::SHARD_LONGEST_TURN, &label, activity.longest_loop_turn().as_secs_f64());
+            page.sample(&system::SHARD_SLEEPS, &label, activity.sleep_count());
         }
         let is_ready = metrics.process.health.state() == State::Ready;
         let version = format!(

@@ -97,7 +97,7 @@ impl ThreadClock {
 
     /// As [`ThreadClock::read`], without the time in which the thread has only polled for events.
     pub fn working(&self) -> Duration {
-        self.0.get().map_or(Duration::ZERO, |thread| self.read().saturating_sub(thread.activity.polling_time()))
+        self.0.get().map_or(Duration::ZERO, |thread| self.read().saturating_sub(thread.activity.idle_polling_time()))
     }
 
     /// The counters of the thread's executor. They are all zero until the thread has called [`ThreadClock::attach`].

@@ -21,7 +21,7 @@ use std::sync::atomic::AtomicI32;
 use auth::acl::{CLUSTER, Client, Operation, ResourceType, Verdict};
 use auth::credential::{Credential, ScramHash};
 use auth::principal::Rules;
-use auth::sasl::gssapi::Tickets;
+use auth::sasl::gssapi::TicketVerifier;
 use auth::sasl::{Exchange, FileUsers, Known, Passwords, Step, Users};
 use auth::settings::{OAuth, Secret};
 use config::Config;
@@ -111,7 +111,7 @@ impl Security {
             let oauth = listener.sasl.as_ref().and_then(|sasl| sasl.oauth.clone());
             let kerberos = listener.sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref());
             let tickets = kerberos.map(Acceptor::new).transpose()?;
-            for doubt in tickets.iter().flat_map(|acceptor| acceptor.doubts(&listener.advertised.host)) {
+            for doubt in tickets.iter().flat_map(|acceptor| acceptor.setup_warnings(&listener.advertised.host)) {
                 tracing::warn!("listener {}: {doubt}", listener.name);
             }
             listeners.push(ListenerGuard {
@@ -152,7 +152,7 @@ impl Security {
         let users = AllUsers(users.as_ref().map(|file| file.get()), Some(image));
         let keys = tokens.as_ref().map(|it| it.1.keys());
         let rules = tokens.as_ref().map(|it| &it.0).zip(keys.as_deref());
-        let tickets = tickets.as_ref().map(|acceptor| acceptor as &dyn Tickets);
+        let tickets = tickets.as_ref().map(|acceptor| acceptor as &dyn TicketVerifier);
         let step =
             exchange.step(token, &Known { users: &users, passwords: &self.passwords, tokens: rules, tickets, now_ms });
         tokens.iter().filter(|_| exchange.lacks_key()).for_each(|(_, jwks)| jwks.on_unknown_key());

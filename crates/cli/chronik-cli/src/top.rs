@@ -75,8 +75,8 @@ pub(crate) fn run(args: &Args) -> Outcome {
 fn json_of(load: &ClusterLoad) -> serde_json::Value {
     let mut json = json!(load);
     for (index, client) in load.busiest.clients.iter().enumerate() {
-        json["clients"][index]["batch_bytes"] = json!(client.usage.batch_bytes());
-        json["clients"][index]["batch_records"] = json!(client.usage.batch_records());
+        json["clients"][index]["batch_bytes"] = json!(client.usage.mean_batch_bytes());
+        json["clients"][index]["batch_records"] = json!(client.usage.mean_batch_records());
     }
     json
 }

@@ -40,7 +40,7 @@ fn try_executors(config: &Config) -> (IoUring, usize) {
     match runtime::start((0..=config.process.shards).map(idle).collect(), &config.executor_options()) {
         Ok(mut executors) => {
             let missing = executors.without_io_uring.take();
-            let tasks_shortfall = executors.tasks_shortfall;
+            let tasks_shortfall = executors.task_limit_shortfall;
             executors.join();
             (missing.map_or(IoUring::Works, IoUring::Missing), tasks_shortfall)
         }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use runtime::topology::parse_list;
+use runtime::topology::parse_cpu_list;
 
 use super::read;
 use crate::cli::check::facts::Device;
@@ -24,7 +24,7 @@ fn device(folder: &Path) -> Option<Device> {
     Some(Device {
         name: named.as_deref().unwrap_or(folder).file_name()?.to_string_lossy().into_owned(),
         interrupts,
-        near: parse_list(&read(folder.join("local_cpulist"))?)?,
+        near: parse_cpu_list(&read(folder.join("local_cpulist"))?)?,
     })
 }
 
@@ -33,7 +33,7 @@ fn device(folder: &Path) -> Option<Device> {
 fn interrupt(path: &Path) -> Option<(usize, Vec<usize>)> {
     let number = path.file_name()?.to_str()?.parse().ok()?;
     read(format!("/sys/kernel/irq/{number}/actions")).filter(|handlers| !handlers.is_empty())?;
-    let processors = parse_list(&read(format!("/proc/irq/{number}/effective_affinity_list"))?)?;
+    let processors = parse_cpu_list(&read(format!("/proc/irq/{number}/effective_affinity_list"))?)?;
     (!processors.is_empty()).then_some((number, processors))
 }
 

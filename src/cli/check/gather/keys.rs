@@ -42,7 +42,8 @@ fn try_keytabs(config: &Config, keys: &mut Keys) {
     for listener in &config.process.listeners {
         let Some(settings) = listener.sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref()) else { continue };
         let acceptor = Acceptor::new(settings);
-        keys.kerberos_doubts.extend(acceptor.iter().flat_map(|acceptor| acceptor.doubts(&listener.advertised.host)));
+        keys.kerberos_doubts
+            .extend(acceptor.iter().flat_map(|acceptor| acceptor.setup_warnings(&listener.advertised.host)));
         keys.keytabs.push(acceptor.map(|acceptor| acceptor.keytab().to_owned()));
     }
     keys.keytabs.dedup();

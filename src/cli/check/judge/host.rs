@@ -47,7 +47,7 @@ fn io_uring(config: &Config, host: &Host, has_broker: bool) -> Finding {
     let executors = config.process.shards + 1;
     match &host.io_uring {
         IoUring::Works => Finding::ok(SUBJECT, format!("{executors} executors start, with all operations")),
-        IoUring::Missing(why) if why.is_crowded_out && has_broker => Finding::ok(
+        IoUring::Missing(why) if why.others_hold_locked_memory && has_broker => Finding::ok(
             SUBJECT,
             "allowed, but the locked memory is in use; `chronik health` tells of the broker's mode",
         ),

@@ -54,7 +54,7 @@ fn each_pair_of_rules_and_principal_gives_kafkas_user() {
     let kafkas = succeed_with_input(java().env("LC_ALL", "C.UTF-8").args([source, REALM]), input.as_bytes());
     assert_eq!(kafkas.lines().count(), pairs.len());
     for ((rules, principal), expected) in pairs.iter().zip(kafkas.lines()) {
-        let user = NameRules::parse(rules).ok().and_then(|rules| rules.apply(principal, Some(REALM)).ok());
+        let user = NameRules::parse(rules).ok().and_then(|rules| rules.user_name(principal, Some(REALM)).ok());
         assert_eq!(user.as_deref().unwrap_or("-"), expected, "{rules} for {principal}");
     }
 }

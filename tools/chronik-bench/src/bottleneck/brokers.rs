@@ -26,7 +26,7 @@ pub(super) fn connect(address: &str, login: &Settings) -> Result<Wire, Unmeasure
 
 /// Asks the broker for its counters, through a tagged field that Chronik adds to DescribeCluster.
 pub(super) fn read_counters(wire: &mut Wire) -> Result<Counters, UnmeasuredReason> {
-    let question = serde_json::to_vec(&Question { counters: true, busiest: None }).expect("it is plain data");
+    let question = serde_json::to_vec(&Question { wants_counters: true, busiest: None }).expect("it is plain data");
     let request = requests::describe_cluster_extension(LOAD_TAG, question);
     let response = wire.call(&request, 0).map_err(|_| UnmeasuredReason::NoAnswer)?;
     match ResponseError::try_from_code(response.error_code) {
@@ -61,11 +61,11 @@ fn compute_usage(id: i32, first: &Counters, last: &Counters) -> Option<BrokerLoa
     });
     let before = first.processors.as_ref()?;
     let after = last.processors.as_ref()?;
-    let capacity_ns = elapsed_ns.saturating_mul(after.allowed.len() as u64);
+    let capacity_ns = elapsed_ns.saturating_mul(after.allowed_cpus.len() as u64);
     let process = ProcessUsage {
         threads: threads.collect::<Option<_>>()?,
         processors_used: growth_ratio(first.process_cpu_ns?, last.process_cpu_ns?, elapsed_ns),
-        allowed_processors: after.allowed.clone(),
+        allowed_processors: after.allowed_cpus.clone(),
         allowed_busy: 1.0 - growth_ratio(before.idle_ns, after.idle_ns, capacity_ns),
     };
     let stolen_share = growth_ratio(before.steal_ns, after.steal_ns, capacity_ns);
@@ -114,7 +114,7 @@ fn delay(times: &Times) -> LatencySummary {
 /// `ignored_ms`. This is a quantile weighted by time. A quantile by count would hide a stall, which is one cycle among
 /// thousands but delays every record that arrives meanwhile.
 fn longest_ms(cycles: &Times, mut ignored_ms: f64) -> f64 {
-    for (bound_us, count) in cycles.buckets.iter().rev() {
+    for (bound_us, count) in cycles.counts_by_upper_bound_us.iter().rev() {
         let bound_ms = *bound_us as f64 / 1e3;
         ignored_ms -= bound_ms * *count as f64;
         if ignored_ms < 0.0 {
@@ -138,8 +138,11 @@ mod tests {
         };
         let shards = vec![Shard { waiting_ns, flushed_bytes: 50_000_000, ..Shard::default() }];
         let mut last = Counters { clock_ns: 10_000_000_000, shards, ..first.clone() };
-        last.stages.flush =
-            Times { count: 9_001, sum_ns: 9_500_000_000, buckets: [(1_000, 9_000), (500_000, 1)].into() };
+        last.stages.flush = Times {
+            count: 9_001,
+            sum_ns: 9_500_000_000,
+            counts_by_upper_bound_us: [(1_000, 9_000), (500_000, 1)].into(),
+        };
         [first, last]
     }
 

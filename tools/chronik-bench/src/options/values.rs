@@ -14,7 +14,7 @@ const DURATION_MAX: Duration = Duration::from_secs(30 * 86_400);
 
 /// Parses `30s`, `500ms`, `2m` or `1h`; a number without a unit is seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let time = units::parse_fine_duration(text)?;
+    let time = units::parse_precise_duration(text)?;
     if time <= DURATION_MAX { Ok(time) } else { Err("more than 30 days".to_owned()) }
 }
 

@@ -141,7 +141,7 @@ fn fuzz_kerberos_rules_give_a_simple_name_or_none() {
         let text = String::from_utf8_lossy(input);
         let rules = NameRules::parse(&text);
         for principal in ["jörg@A.ORG", "kafka/host@A.ORG", "@"] {
-            let user = rules.as_ref().ok().and_then(|rules| rules.apply(principal, Some("A.ORG")).ok());
+            let user = rules.as_ref().ok().and_then(|rules| rules.user_name(principal, Some("A.ORG")).ok());
             assert!(user.is_none_or(|user| !user.contains(['/', '@'])));
         }
     });

@@ -38,7 +38,7 @@ bugs! {
     "keep-fetched-memory": broker.keep_fetched_memory,
         Aim { features: &[], strikes: &[Kill], tune: with_little_memory_for_fetches },
         [Progress];
-    "keep-drive-budget": broker.keep_drive_budget,
+    "keep-drive-budget": broker.leak_drive_budget,
         Aim { features: &[TinySegments], strikes: &[Kill], tune: with_rare_faults },
         [DriveBudget];
     "reconnect-escapes-quota": broker.reconnect_escapes_quota,
@@ -170,7 +170,7 @@ bugs! {
     "answer-commits-early": broker.answer_commits_early,
         Aim { features: &[Cluster, Groups], strikes: &[Isolate], tune: every_second },
         [CommittedOffsets, OneOwner];
-    "overtake-commits": broker.overtake_commits,
+    "overtake-commits": broker.reorder_offset_commits,
         Aim { features: &[Groups], strikes: &[Reset], tune: as_drawn },
         [CommitOrder];
     "take-any-commit": broker.take_any_commit,
@@ -357,7 +357,7 @@ bugs! {
     "deliver-aborted": broker.shares.deliver_aborted,
         Aim { features: &[Queues, Transactions], strikes: &[Kill], tune: queueing_transactions },
         [AbortedReads];
-    "drop-cut-batch": broker.shares.drop_cut_batch,
+    "drop-cut-batch": broker.shares.omit_trimmed_batch,
         Aim { features: &[Queues, Compression], strikes: &[Kill], tune: queueing_large_batches },
         [Offsets];
 }

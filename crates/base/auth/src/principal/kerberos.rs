@@ -12,10 +12,11 @@
 
 use regex::Regex;
 
-use super::java::{self, Case, Part, parse_replacement, replace};
+use super::java::{self, CaseConversion, TemplatePart, parse_replacement, replace};
 
-const SYNTAX: &str = "write DEFAULT or RULE:[N:format](pattern)s/pattern/replacement/, perhaps followed by g and by L or \
-                      U. As in Kafka, a rule cannot contain a comma, nor its first pattern a bracket that closes a group";
+const SYNTAX_HINT: &str = "write DEFAULT or RULE:[N:format](pattern)s/pattern/replacement/, perhaps followed by g and \
+                           by L or U. As in Kafka, a rule cannot contain a comma, nor its first pattern a bracket \
+                           that closes a group";
 
 #[derive(Debug)]
 pub struct NameRules(Vec<Rule>);
@@ -25,10 +26,10 @@ enum Rule {
     Default,
     Format {
         components: usize,
-        format: Vec<Part>,
+        format: Vec<TemplatePart>,
         filter: Option<Regex>,
         substitution: Option<Substitution>,
-        case: Case,
+        case: CaseConversion,
     },
 }
 
@@ -36,7 +37,7 @@ enum Rule {
 #[derive(Debug)]
 struct Substitution {
     pattern: Regex,
-    replacement: Vec<Part>,
+    replacement: Vec<TemplatePart>,
     matches_max: usize,
 }
 
@@ -52,18 +53,18 @@ impl NameRules {
         self.0.iter().all(|rule| matches!(rule, Rule::Default))
     }
 
-    pub fn apply(&self, principal: &str, default_realm: Option<&str>) -> Result<String, &'static str> {
-        const MALFORMED: &str = "the principal is neither NAME@REALM nor NAME/HOST@REALM";
-        let (name, realm) = principal.split_once('@').ok_or(MALFORMED)?;
-        let fields = Vec::from_iter([realm].into_iter().chain(name.split('/')));
+    pub fn user_name(&self, principal: &str, default_realm: Option<&str>) -> Result<String, &'static str> {
+        const MALFORMED_PRINCIPAL: &str = "the principal is neither NAME@REALM nor NAME/HOST@REALM";
+        let (name, realm) = principal.split_once('@').ok_or(MALFORMED_PRINCIPAL)?;
+        let realm_and_components = Vec::from_iter([realm].into_iter().chain(name.split('/')));
         // Backslashes are refused, because an escaped / or @ would be part of a component and not a separator.
-        if fields.len() > 3 || realm.contains(['/', '@']) || principal.contains('\\') {
-            return Err(MALFORMED);
+        if realm_and_components.len() > 3 || realm.contains(['/', '@']) || principal.contains('\\') {
+            return Err(MALFORMED_PRINCIPAL);
         }
-        if principal.contains(java::FOLDED_INTO_ASCII) {
+        if principal.contains(java::CASE_FOLDED_TO_ASCII) {
             return Err("the principal has a long s or a Kelvin sign, which a rule could mistake for s or k");
         }
-        match self.0.iter().find_map(|rule| rule.apply(&fields, default_realm)) {
+        match self.0.iter().find_map(|rule| rule.apply(&realm_and_components, default_realm)) {
             None => {
                 Err("no rule of sasl.kerberos.principal.to.local.rules matches; DEFAULT admits only the default realm")
             }
@@ -80,24 +81,26 @@ impl Rule {
         if rest == "DEFAULT" {
             return Ok(Rule::Default);
         }
-        let components = take_delimited(&mut rest, "RULE:[", ':').and_then(|count| count.parse().ok()).ok_or(SYNTAX)?;
-        let format = parse_format(take_delimited(&mut rest, "", ']').ok_or(SYNTAX)?, components)?;
-        let filter = take_delimited(&mut rest, "(", ')').map(compile).transpose()?.map(|(_, whole)| whole);
+        let components =
+            take_delimited(&mut rest, "RULE:[", ':').and_then(|count| count.parse().ok()).ok_or(SYNTAX_HINT)?;
+        let format = parse_format(take_delimited(&mut rest, "", ']').ok_or(SYNTAX_HINT)?, components)?;
+        let filter =
+            take_delimited(&mut rest, "(", ')').map(compile_partial_and_whole).transpose()?.map(|(_, whole)| whole);
         let substitution =
             take_delimited(&mut rest, "s/", '/').map(|pattern| Substitution::parse(pattern, &mut rest)).transpose()?;
-        let case = Case::of_flag(rest.strip_prefix('/').unwrap_or(rest)).ok_or(SYNTAX)?;
+        let case = CaseConversion::of_flag(rest.strip_prefix('/').unwrap_or(rest)).ok_or(SYNTAX_HINT)?;
         Ok(Rule::Format { components, format, filter, substitution, case })
     }
 
-    /// Returns the user name, if this rule applies. `fields` has the principal's realm, and then its components.
-    fn apply(&self, fields: &[&str], default_realm: Option<&str>) -> Option<String> {
+    /// Returns the user name, if this rule applies to the principal.
+    fn apply(&self, realm_and_components: &[&str], default_realm: Option<&str>) -> Option<String> {
         let Rule::Format { components, format, filter, substitution, case } = self else {
-            return (Some(fields[0]) == default_realm).then(|| fields[1].to_owned());
+            return (Some(realm_and_components[0]) == default_realm).then(|| realm_and_components[1].to_owned());
         };
-        if *components != fields.len() - 1 {
+        if *components != realm_and_components.len() - 1 {
             return None;
         }
-        let text = Part::join(format, |index| fields[index]);
+        let text = TemplatePart::expand(format, |index| realm_and_components[index]);
         if filter.as_ref().is_some_and(|filter| !filter.is_match(&text)) {
             return None;
         }
@@ -112,9 +115,9 @@ impl Rule {
 
 impl Substitution {
     fn parse(pattern: &str, rest: &mut &str) -> Result<Substitution, String> {
-        let (pattern, _) = compile(pattern)?;
-        let replacement = parse_replacement(take_delimited(rest, "", '/').ok_or(SYNTAX)?, &pattern)?;
-        if replacement.iter().any(|part| matches!(part, Part::MissingGroup)) {
+        let (pattern, _) = compile_partial_and_whole(pattern)?;
+        let replacement = parse_replacement(take_delimited(rest, "", '/').ok_or(SYNTAX_HINT)?, &pattern)?;
+        if replacement.iter().any(|part| matches!(part, TemplatePart::MissingGroup)) {
             return Err("the replacement names a group that the pattern lacks".into());
         }
         let matches_max = if rest.starts_with('g') { usize::MAX } else { 1 };
@@ -123,12 +126,13 @@ impl Substitution {
     }
 }
 
-fn compile(pattern: &str) -> Result<(Regex, Regex), String> {
-    if let Some(construct) = java::foreign_construct(pattern) {
+fn compile_partial_and_whole(pattern: &str) -> Result<(Regex, Regex), String> {
+    if let Some(construct) = java::incompatible_construct(pattern) {
         return Err(format!("the pattern {pattern:?} has {construct}, which would give other users than in Kafka"));
     }
     let mut pattern = pattern.to_owned();
-    // In Java, these classes have only ASCII characters.
+    // In Java, classes such as `\p{Alpha}` match only ASCII characters, so replace them with the ASCII classes of the
+    // crate `regex`.
     for class in
         ["Alnum", "Alpha", "Blank", "Cntrl", "Digit", "Graph", "Lower", "Print", "Punct", "Space", "Upper", "XDigit"]
     {
@@ -137,7 +141,7 @@ fn compile(pattern: &str) -> Result<(Regex, Regex), String> {
                 .replace(&format!("\\{letter}{{{class}}}"), &format!("[[:{negation}{}:]]", class.to_lowercase()));
         }
     }
-    java::compile(&pattern)
+    java::compile_partial_and_whole(&pattern)
 }
 
 /// If `rest` begins with `opening`, takes the text from there to the first `closing`.
@@ -147,14 +151,16 @@ fn take_delimited<'a>(rest: &mut &'a str, opening: &str, closing: char) -> Optio
     Some(taken)
 }
 
-fn parse_format(text: &str, components: usize) -> Result<Vec<Part>, String> {
+fn parse_format(text: &str, component_count: usize) -> Result<Vec<TemplatePart>, String> {
     let mut pieces = text.split('$');
-    let mut parts = Vec::from_iter(pieces.next().unwrap_or_default().chars().map(Part::Literal));
+    let mut parts = Vec::from_iter(pieces.next().unwrap_or_default().chars().map(TemplatePart::Literal));
     for piece in pieces {
         let (digits, literal) = piece.split_at(piece.bytes().take_while(u8::is_ascii_digit).count());
-        let index = digits.parse().ok().filter(|index| *index <= components);
-        parts.push(Part::Group(index.ok_or_else(|| format!("the format can name only $0 to ${components}"))?));
-        parts.extend(literal.chars().map(Part::Literal));
+        let index = digits.parse().ok().filter(|index| *index <= component_count);
+        parts.push(TemplatePart::Group(
+            index.ok_or_else(|| format!("the format can name only $0 to ${component_count}"))?,
+        ));
+        parts.extend(literal.chars().map(TemplatePart::Literal));
     }
     Ok(parts)
 }

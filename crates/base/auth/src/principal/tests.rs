@@ -94,8 +94,8 @@ fn a_pattern_that_java_reads_differently_is_refused_for_kerberos_and_doubted_for
 #[test]
 fn a_principal_cannot_pass_for_another_by_unicodes_case_folding() {
     let rules = super::kerberos::NameRules::parse("RULE:[1:$1]s/(?i)^sys$/admin/").unwrap();
-    assert_eq!(rules.apply("SYS@A", None).as_deref(), Ok("admin"));
-    assert!(rules.apply("\u{17f}ys@A", None).is_err());
+    assert_eq!(rules.user_name("SYS@A", None).as_deref(), Ok("admin"));
+    assert!(rules.user_name("\u{17f}ys@A", None).is_err());
 }
 
 #[test]

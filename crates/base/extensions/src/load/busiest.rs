@@ -22,8 +22,8 @@ pub struct Selection {
     pub rows: usize,
 }
 
-/// The figure by which clients and topics are sorted. Ties are sorted by bytes, and so are topics if they lack the
-/// figure.
+/// The measure by which the busiest clients and topics are sorted. Rows that are equal in this measure are sorted by
+/// their bytes. Topics have no figures for requests or throttling, so those two orders sort topics by bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
@@ -42,9 +42,10 @@ pub enum Order {
 #[serde(default)]
 pub struct Busiest {
     /// The length of the period over which the rates are averaged.
-    pub seconds: f64,
+    #[serde(rename = "seconds")]
+    pub period_seconds: f64,
     pub clients: Vec<ClientRates>,
-    /// The sum of the clients that are not listed.
+    /// The total usage of the clients that are not listed in `clients`.
     pub other_clients: Usage,
     pub topics: Vec<TopicRates>,
     pub shards: Vec<ShardRates>,
@@ -71,7 +72,8 @@ pub struct ClientRates {
     pub usage: Usage,
 }
 
-/// What a client has done, as amounts or as rates. Bytes are those of record batches, as compressed.
+/// A client's traffic, either as totals or as rates per second. The byte counts are the compressed sizes of record
+/// batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Usage {
@@ -81,7 +83,7 @@ pub struct Usage {
     pub produced_batches: f64,
     pub consumed_bytes: f64,
     pub consumed_records: f64,
-    /// The pauses for quotas, summed over the client's connections.
+    /// The time for which quotas have paused the client, summed over its connections.
     pub throttled_seconds: f64,
 }
 
@@ -100,9 +102,11 @@ pub struct ShardRates {
     pub broker: i32,
     pub shard: usize,
     /// The fraction of the time in which the shard has worked, from 0 to 1.
-    pub working: f64,
+    #[serde(rename = "working")]
+    pub working_fraction: f64,
     /// The fraction of the time in which the shard was runnable, but waited for a processor.
-    pub waiting: Option<f64>,
+    #[serde(rename = "waiting")]
+    pub cpu_wait_fraction: Option<f64>,
     pub connections: u64,
     pub produced_bytes: f64,
     pub produced_records: f64,
@@ -118,7 +122,7 @@ impl Busiest {
         let mut clients = BTreeMap::<Client, Usage>::new();
         let mut topics = BTreeMap::<String, TopicRates>::new();
         for part in parts {
-            sum.seconds = sum.seconds.max(part.seconds);
+            sum.period_seconds = sum.period_seconds.max(part.period_seconds);
             sum.other_clients += part.other_clients;
             sum.shards.extend(part.shards);
             sum.troubles.extend(part.troubles);
@@ -137,37 +141,38 @@ impl Busiest {
         sum
     }
 
-    /// Keeps the busiest of each list, in descending order.
+    /// Sorts the clients, topics and shards with the busiest first, and keeps at most `rows` of each.
     pub fn select(mut self, Selection { order, rows }: Selection) -> Busiest {
-        keep_top(&mut self.topics, rows, |&TopicRates { produced_bytes, consumed_bytes, .. }| {
-            Usage { produced_bytes, consumed_bytes, ..Usage::default() }.rank(order)
+        split_off_below_top(&mut self.topics, rows, |&TopicRates { produced_bytes, consumed_bytes, .. }| {
+            Usage { produced_bytes, consumed_bytes, ..Usage::default() }.sort_key(order)
         });
-        keep_top(&mut self.shards, rows, |shard| [shard.working + shard.waiting.unwrap_or(0.0)]);
-        for other in keep_top(&mut self.clients, rows, |client| client.usage.rank(order)) {
+        split_off_below_top(&mut self.shards, rows, |shard| {
+            [shard.working_fraction + shard.cpu_wait_fraction.unwrap_or(0.0)]
+        });
+        for other in split_off_below_top(&mut self.clients, rows, |client| client.usage.sort_key(order)) {
             self.other_clients += other.usage;
         }
         self
     }
 }
 
-/// Sorts `list` by descending `rank`, keeps its first `rows` entries, and returns the others.
-fn keep_top<T, const N: usize>(list: &mut Vec<T>, rows: usize, rank: impl Fn(&T) -> [f64; N]) -> Vec<T> {
+/// Sorts `list` by descending `sort_key`, keeps its first `rows` entries, and returns the others.
+fn split_off_below_top<T, const N: usize>(list: &mut Vec<T>, rows: usize, sort_key: impl Fn(&T) -> [f64; N]) -> Vec<T> {
     // Floats that are not negative sort in the same order as their bit patterns.
-    list.sort_by_key(|row| std::cmp::Reverse(rank(row).map(f64::to_bits)));
+    list.sort_by_key(|row| std::cmp::Reverse(sort_key(row).map(f64::to_bits)));
     list.split_off(rows.min(ROWS_MAX).min(list.len()))
 }
 
 impl Usage {
-    /// The mean size of the produced batches.
-    pub fn batch_bytes(&self) -> Option<f64> {
+    pub fn mean_batch_bytes(&self) -> Option<f64> {
         (self.produced_batches > 0.0).then(|| self.produced_bytes / self.produced_batches)
     }
 
-    pub fn batch_records(&self) -> Option<f64> {
+    pub fn mean_batch_records(&self) -> Option<f64> {
         (self.produced_batches > 0.0).then(|| self.produced_records / self.produced_batches)
     }
 
-    fn rank(&self, order: Order) -> [f64; 3] {
+    fn sort_key(&self, order: Order) -> [f64; 3] {
         let bytes = self.produced_bytes + self.consumed_bytes;
         let first = match order {
             Order::Produced => self.produced_bytes,
@@ -179,22 +184,22 @@ impl Usage {
         [first, bytes, self.requests]
     }
 
-    fn combine(self, other: Usage, each: impl Fn(f64, f64) -> f64) -> Usage {
+    fn combine_fieldwise(self, other: Usage, operation: impl Fn(f64, f64) -> f64) -> Usage {
         Usage {
-            requests: each(self.requests, other.requests),
-            produced_bytes: each(self.produced_bytes, other.produced_bytes),
-            produced_records: each(self.produced_records, other.produced_records),
-            produced_batches: each(self.produced_batches, other.produced_batches),
-            consumed_bytes: each(self.consumed_bytes, other.consumed_bytes),
-            consumed_records: each(self.consumed_records, other.consumed_records),
-            throttled_seconds: each(self.throttled_seconds, other.throttled_seconds),
+            requests: operation(self.requests, other.requests),
+            produced_bytes: operation(self.produced_bytes, other.produced_bytes),
+            produced_records: operation(self.produced_records, other.produced_records),
+            produced_batches: operation(self.produced_batches, other.produced_batches),
+            consumed_bytes: operation(self.consumed_bytes, other.consumed_bytes),
+            consumed_records: operation(self.consumed_records, other.consumed_records),
+            throttled_seconds: operation(self.throttled_seconds, other.throttled_seconds),
         }
     }
 }
 
 impl AddAssign for Usage {
     fn add_assign(&mut self, more: Usage) {
-        *self = self.combine(more, |own, more| own + more);
+        *self = self.combine_fieldwise(more, |own, more| own + more);
     }
 }
 
@@ -202,6 +207,6 @@ impl Div<f64> for Usage {
     type Output = Usage;
 
     fn div(self, seconds: f64) -> Usage {
-        self.combine(self, |amount, _| amount / seconds)
+        self.combine_fieldwise(self, |amount, _| amount / seconds)
     }
 }

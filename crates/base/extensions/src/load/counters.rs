@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A broker's cumulative counters. It reads them when it is asked, without waiting for any shard.
+/// A broker's cumulative counters. The broker reads them when a client asks, without waiting for any shard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Counters {
@@ -13,35 +13,38 @@ pub struct Counters {
     pub process_id: String,
     /// Identifies the machine on which the broker runs: see [`machine_id`].
     pub machine_id: Option<String>,
-    /// The broker's monotonic clock. Only differences have a meaning.
+    /// The broker's monotonic clock at this reading. Only the difference between two readings has a meaning.
     pub clock_ns: u64,
     /// The processor time of all threads, including the kernel's workers for io_uring and the shards' polling.
     pub process_cpu_ns: Option<u64>,
-    pub processors: Option<Processors>,
-    /// `None` if no cgroup limits the processor time.
+    pub processors: Option<ProcessorTimes>,
+    /// The cgroup's limit on the broker's processor time; `None` if there is no limit.
     pub cpu_quota: Option<CpuQuota>,
     /// The counters of each shard, indexed by its number.
     pub shards: Vec<Shard>,
-    /// The latencies of all shards together, including their histogram buckets.
-    pub stages: Stages,
+    /// The latencies of produce requests and flushes, summed over all shards, with histogram buckets.
+    pub stages: StageLatencies,
     /// The brokers that follow this one, by id.
-    pub followers: BTreeMap<i32, Follower>,
-    /// The partitions that this broker leads, and in which a replica is out of sync now.
+    pub followers: BTreeMap<i32, FollowerCounters>,
+    /// The number of partitions that this broker leads, and in which a replica is out of sync now.
     pub under_replicated_partitions: usize,
-    /// Requests after which a client had to pause because of a quota.
+    /// The number of requests after which a client had to pause because of a quota.
     pub throttled_requests: u64,
     /// For how long quotas have paused each client id, summed over its connections. These figures are up to two seconds
     /// old. Only the few hundred most recently paused ids are kept, and an id that was dropped begins again at zero.
-    pub throttled_ns: BTreeMap<String, u64>,
+    #[serde(rename = "throttled_ns")]
+    pub throttled_ns_by_client_id: BTreeMap<String, u64>,
 }
 
-/// The processors on which the broker may run. The times are sums over them, whichever process has used them.
+/// The processors on which the broker may run, and how they have spent their time. Each time is a sum over these
+/// processors, and includes their use by other processes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Processors {
-    /// The numbers of the processors that the broker may use, ascending. Processes on one machine compete only where
-    /// these overlap.
-    pub allowed: Vec<usize>,
+pub struct ProcessorTimes {
+    /// The numbers of the processors that the broker may use, ascending. Two processes on one machine compete for
+    /// processors only if their lists overlap.
+    #[serde(rename = "allowed")]
+    pub allowed_cpus: Vec<usize>,
     pub busy_ns: u64,
     /// The time in which the processors were idle, including iowait.
     pub idle_ns: u64,
@@ -82,24 +85,27 @@ pub struct Shard {
     pub replicated_out_bytes: u64,
     /// The bytes that the shard's flush cycles have made durable.
     pub flushed_bytes: u64,
-    /// The time with at least one flush cycle in flight, counted when a cycle ends. Cycles follow each other without a
-    /// gap under any steady load, so a large share alone does not show that the drive is at its limit.
+    /// The total time during which at least one flush cycle was in flight. It is updated when a cycle ends. A value
+    /// near the elapsed time does not prove that the drive is at its limit, because under any steady load each cycle
+    /// follows the previous one without a gap.
     pub flushing_ns: u64,
-    /// The shard's latencies as counts and sums, without histogram buckets.
-    pub stages: Stages,
+    /// The latencies of this shard's produce requests and flushes, as counts and sums without histogram buckets.
+    pub stages: StageLatencies,
 }
 
 /// The durations of the stages of produce requests, and of flush cycles. All are elapsed time, so they also grow while
 /// the shard is busy with other work or waits for a processor.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Stages {
+pub struct StageLatencies {
     /// The time from the arrival of a request's last byte until the shard of its partitions handles it.
-    pub queue: Times,
+    #[serde(rename = "queue")]
+    pub queue_wait: Times,
     pub append: Times,
     /// The time from the append until the records are durable on all replicas that the request's acks require.
-    pub acks: Times,
-    /// The total of `queue`, `append` and `acks`.
+    #[serde(rename = "acks")]
+    pub acks_wait: Times,
+    /// The total of `queue_wait`, `append` and `acks_wait`.
     pub produce: Times,
     /// The time for the writes and the flush of each flush cycle. Cycles may overlap.
     pub flush: Times,
@@ -107,10 +113,10 @@ pub struct Stages {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Follower {
-    /// The time from an append on the leader until the follower has reported it as flushed, with histogram buckets. It
-    /// is sampled for one append per ms and partition, and not for asynchronous replicas. A follower that reports
-    /// nothing adds no samples.
+pub struct FollowerCounters {
+    /// A histogram of the time from an append on the leader until the follower reports that append as flushed. At most
+    /// one append per millisecond and partition is measured, and none for asynchronous replicas. A follower that has
+    /// stopped reporting adds no samples.
     pub lag: Times,
     /// The records that the follower lacks now, over all partitions that this broker leads.
     pub lacking_records: u64,
@@ -122,29 +128,29 @@ pub struct Follower {
 pub struct Times {
     pub count: u64,
     pub sum_ns: u64,
-    /// The count of each bucket that is not empty, by its inclusive upper bound in microseconds. A bound is at most
-    /// 1.5 times the one before.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub buckets: BTreeMap<u64, u64>,
+    /// The histogram's buckets, without the empty ones. Each upper bound is inclusive, and at most 1.5 times the one
+    /// before.
+    #[serde(rename = "buckets", skip_serializing_if = "BTreeMap::is_empty")]
+    pub counts_by_upper_bound_us: BTreeMap<u64, u64>,
 }
 
 impl Times {
     /// The durations that were added after the `earlier` reading.
     pub fn since(&self, earlier: &Times) -> Times {
-        let mut buckets = self.buckets.clone();
+        let mut buckets = self.counts_by_upper_bound_us.clone();
         buckets.retain(|bound, count| {
-            *count = count.saturating_sub(earlier.buckets.get(bound).copied().unwrap_or(0));
+            *count = count.saturating_sub(earlier.counts_by_upper_bound_us.get(bound).copied().unwrap_or(0));
             *count > 0
         });
         let count = self.count.saturating_sub(earlier.count);
-        Times { count, sum_ns: self.sum_ns.wrapping_sub(earlier.sum_ns), buckets }
+        Times { count, sum_ns: self.sum_ns.wrapping_sub(earlier.sum_ns), counts_by_upper_bound_us: buckets }
     }
 
     pub fn add(&mut self, more: &Times) {
         self.count += more.count;
         self.sum_ns = self.sum_ns.wrapping_add(more.sum_ns);
-        for (bound, count) in &more.buckets {
-            *self.buckets.entry(*bound).or_default() += count;
+        for (bound, count) in &more.counts_by_upper_bound_us {
+            *self.counts_by_upper_bound_us.entry(*bound).or_default() += count;
         }
     }
 
@@ -153,10 +159,10 @@ impl Times {
     }
 
     /// Returns an upper bound for a quantile of the durations, such as 0.99. Returns `None` if there are no buckets.
-    pub fn quantile(&self, share: f64) -> Option<Duration> {
-        let wanted = self.buckets.values().sum::<u64>() as f64 * share;
+    pub fn quantile(&self, fraction: f64) -> Option<Duration> {
+        let wanted = self.counts_by_upper_bound_us.values().sum::<u64>() as f64 * fraction;
         let mut seen = 0;
-        self.buckets.iter().find_map(|(bound, count)| {
+        self.counts_by_upper_bound_us.iter().find_map(|(bound, count)| {
             seen += count;
             (seen as f64 >= wanted).then(|| Duration::from_micros(*bound))
         })

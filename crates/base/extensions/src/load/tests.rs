@@ -8,7 +8,7 @@ use super::*;
 
 #[test]
 fn a_quantile_covers_only_the_time_between_two_readings() {
-    let earlier = Times { count: 50, sum_ns: 200_000_000, buckets: [(4096, 50)].into() };
+    let earlier = Times { count: 50, sum_ns: 200_000_000, counts_by_upper_bound_us: [(4096, 50)].into() };
     let later = json!({"count": 150, "sum_ns": 210_000_000, "buckets": {"96": 99, "512": 1, "4096": 50}});
     let between = from_value::<Times>(later).unwrap().since(&earlier);
     assert_eq!(between.mean(), Some(Duration::from_micros(100)));

@@ -18,14 +18,14 @@ fn ring() -> Ring {
 fn every_event_ends_every_kind_of_sleep() {
     for (awaits_disk, is_old_kernel) in [(true, false), (false, false), (false, true)] {
         let mut sleeper = ring();
-        sleeper.has_no_iowait_flag &= !is_old_kernel;
+        sleeper.supports_no_iowait &= !is_old_kernel;
         let (mut peer, socket) = UnixStream::pair().unwrap();
         // SAFETY: a poll uses no memory.
         unsafe { sleeper.begin(7, Call::Poll { socket: socket.as_raw_fd(), events: libc::POLLIN }) };
         let alarm = sleeper.alarm().clone();
         let send_message = || {
             let mut sender = ring();
-            sender.wake(&alarm);
+            sender.wake_executor(&alarm);
             sender.submit(Duration::ZERO, false);
         };
         let events: [&mut (dyn FnMut() + Send); 3] =
@@ -51,9 +51,9 @@ fn every_event_ends_every_kind_of_sleep() {
 #[ignore = "needs io_uring"]
 fn a_refused_message_is_replaced_by_a_write_to_the_eventfd() {
     let no_ring = Arc::new(eventfd(0, EventfdFlags::CLOEXEC).unwrap());
-    let alarm = Alarm::new(Arc::downgrade(&no_ring)).unwrap();
+    let alarm = WakeupAlarm::new(Arc::downgrade(&no_ring)).unwrap();
     let mut sender = ring();
-    sender.wake(&alarm);
+    sender.wake_executor(&alarm);
     sender.submit(FOREVER, false);
     sender.take_completions(|id, _| panic!("{id} is no operation"));
     let mut count = [0; 8];

@@ -16,7 +16,7 @@ type BoxedFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
 thread_local!(static RUNNABLE: RefCell<Option<VecDeque<Runnable>>> = const { RefCell::new(None) });
 
-pub(super) fn is_running() -> bool {
+pub(super) fn runs_on_this_thread() -> bool {
     RUNNABLE.with_borrow(Option::is_some)
 }
 

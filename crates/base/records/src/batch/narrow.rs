@@ -9,17 +9,18 @@ use super::{BatchHeader, CODEC, Compression, DECOMPRESSED_BYTES_MAX, HEADER_BYTE
 use crate::compression::{Codec, Decoder, Stream, compress};
 use crate::{take_varint, take_varlong};
 
-/// The approximate distance in bytes between two entries of the index of an [`Unpacked`] batch.
+/// The approximate distance in bytes between two records that [`DecompressedRecords`] lists in its index.
 const INDEX_INTERVAL_BYTES: usize = 16 << 10;
 
 /// Copies an uncompressed batch with only the records at `offsets`, which must ascend. Returns `None` if the batch is
 /// compressed or malformed, or has no record at those offsets.
-pub fn narrowed(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
+pub fn copy_with_offsets(batch: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     let header = BatchHeader::parse(batch).ok().filter(|it| matches!(it.compression(), Ok(Compression::None)))?;
     batch_with_offsets(header, batch.get(HEADER_BYTES..)?, offsets)
 }
 
-/// Builds an uncompressed batch with `header`, from those of the encoded records in `rest` that are at `offsets`.
+/// Builds an uncompressed batch with `header`. `rest` holds encoded records, of which the batch gets those at
+/// `offsets`.
 fn batch_with_offsets(header: BatchHeader, mut rest: &[u8], offsets: &[Range<i64>]) -> Option<Vec<u8>> {
     let mut runs = Vec::new();
     let mut record_count = 0;
@@ -38,44 +39,51 @@ fn batch_with_offsets(header: BatchHeader, mut rest: &[u8], offsets: &[Range<i64
 }
 
 /// Some records of a compressed batch, held in decompressed form.
-pub struct Unpacked {
+pub struct DecompressedRecords {
     header: BatchHeader,
     records: Vec<u8>,
-    /// The offsets and positions of some records, so that a small fetch does not search through megabytes.
-    index: Vec<(i64, usize)>,
-    /// The offsets for which every record of the original batch is present here.
-    pub complete: Range<i64>,
+    /// A sparse index into `records`: the offset and the byte position of some records. With it, a small fetch need not
+    /// search through megabytes.
+    positions_by_offset: Vec<(i64, usize)>,
+    /// The range of offsets in which `records` lacks no record of the compressed batch.
+    pub complete_offsets: Range<i64>,
 }
 
-impl Unpacked {
+impl DecompressedRecords {
     pub fn held_bytes(&self) -> usize {
         self.records.capacity()
     }
 
     /// Builds an uncompressed batch with only the records at `offsets`, which must ascend.
-    pub fn narrowed(&self, offsets: &[Range<i64>]) -> Option<Vec<u8>> {
+    pub fn to_batch(&self, offsets: &[Range<i64>]) -> Option<Vec<u8>> {
         let first_offset = offsets.first()?.start;
-        let earlier = &self.index[..self.index.partition_point(|(offset, _)| *offset <= first_offset)];
+        let index = &self.positions_by_offset;
+        let earlier = &index[..index.partition_point(|(offset, _)| *offset <= first_offset)];
         let position = earlier.last().map_or(0, |(_, position)| *position);
         batch_with_offsets(self.header, &self.records[position..], offsets)
     }
 }
 
-/// Decompresses the records at `offsets`, which must ascend, and about `ahead_bytes` of the records after them. Returns
-/// `None` if the batch is malformed, or if the wanted records, any single record or the codec need more than
+/// Decompresses the records at `offsets`, which must ascend, and about `read_ahead_bytes` of the records after them.
+/// Returns `None` if the batch is malformed, or if the wanted records, any single record or the codec need more than
 /// `bytes_max`.
-pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_max: usize) -> Option<Unpacked> {
+pub fn decompress_offsets(
+    batch: &[u8],
+    offsets: &[Range<i64>],
+    read_ahead_bytes: usize,
+    bytes_max: usize,
+) -> Option<DecompressedRecords> {
     let header = BatchHeader::parse(batch).ok()?;
     let last = offsets.last()?;
     let mut decoder = Decoder::default();
     let compressed = batch.get(HEADER_BYTES..)?;
     let stream = Stream::new(&mut decoder, header.compression().ok()?, compressed, DECOMPRESSED_BYTES_MAX).ok()?;
-    let mut stream = stream.holding_at_most(bytes_max);
-    let mut complete = last.start..header.end_offset();
-    let mut ahead_left = ahead_bytes;
+    let mut stream = stream.with_memory_limit(bytes_max);
+    let mut complete_offsets = last.start..header.end_offset();
+    let mut ahead_left = read_ahead_bytes;
     let mut unparsed = Vec::new();
     let mut records = Vec::new();
-    let mut index = Vec::new();
+    let mut positions_by_offset = Vec::new();
     'pieces: while let Some(piece) = stream.next_piece().ok()? {
         unparsed.extend_from_slice(piece);
         let mut rest = &unparsed[..];
@@ -83,7 +91,7 @@ pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_
             let offset = header.base_offset + offset_delta;
             if offset >= last.end {
                 let Some(left) = ahead_left.checked_sub(record.len()) else {
-                    complete.end = offset;
+                    complete_offsets.end = offset;
                     unparsed.clear();
                     break 'pieces;
                 };
@@ -93,8 +101,8 @@ pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_
             } else if records.len() + record.len() > bytes_max {
                 return None;
             }
-            if records.len() > (index.len() + 1) * INDEX_INTERVAL_BYTES {
-                index.push((offset, records.len()));
+            if records.len() > (positions_by_offset.len() + 1) * INDEX_INTERVAL_BYTES {
+                positions_by_offset.push((offset, records.len()));
             }
             records.extend_from_slice(record);
         }
@@ -104,11 +112,12 @@ pub fn unpacked(batch: &[u8], offsets: &[Range<i64>], ahead_bytes: usize, bytes_
         }
     }
     records.shrink_to_fit();
-    unparsed.is_empty().then_some(Unpacked { header, records, index, complete })
+    unparsed.is_empty().then_some(DecompressedRecords { header, records, positions_by_offset, complete_offsets })
 }
 
-/// Compresses an uncompressed batch at a fast level, because the result is sent only once.
-pub fn packed(batch: &[u8], compression: Compression) -> Option<Vec<u8>> {
+/// Compresses an uncompressed batch at a fast level. A higher level would not pay, because the result is sent to one
+/// consumer and is not stored.
+pub fn compress_fast(batch: &[u8], compression: Compression) -> Option<Vec<u8>> {
     let header = BatchHeader::parse(batch).ok()?;
     let records = compress(Codec { compression, level: Some(1) }, batch.get(HEADER_BYTES..)?);
     Some(encode_batch(header, compression, &records))
@@ -164,39 +173,40 @@ mod tests {
         intact.map(|it| it.offset).collect()
     }
 
-    fn all_in(unpacked: &Unpacked) -> Vec<i64> {
-        offsets_in(&unpacked.narrowed(&[0..500, 500..1_000]).unwrap())
+    fn all_in(unpacked: &DecompressedRecords) -> Vec<i64> {
+        offsets_in(&unpacked.to_batch(&[0..500, 500..1_000]).unwrap())
     }
 
     #[test]
     fn a_search_for_kept_records_begins_shortly_before_them() {
-        let mut all = unpacked(&of_1000_records(Compression::Lz4), &[0..1, 1..2], usize::MAX, 10_000).unwrap();
+        let mut all =
+            decompress_offsets(&of_1000_records(Compression::Lz4), &[0..1, 1..2], usize::MAX, 10_000).unwrap();
         for offset in 0..998 {
-            let cut = all.narrowed(&[offset..offset + 1, 999..1_000]).unwrap();
+            let cut = all.to_batch(&[offset..offset + 1, 999..1_000]).unwrap();
             assert_eq!(offsets_in(&cut), [offset, 999]);
         }
         // Destroy the earlier records, so that a search that ignored the index would fail.
         all.records[..900 * RECORD_BYTES].fill(0xff);
-        assert_eq!(offsets_in(&all.narrowed(&[920..921, 999..1_000]).unwrap()), [920, 999]);
+        assert_eq!(offsets_in(&all.to_batch(&[920..921, 999..1_000]).unwrap()), [920, 999]);
     }
 
     #[test]
     fn a_batch_beyond_the_limit_yields_the_wanted_records_and_some_after_them() {
         for codec in [Compression::Gzip, Compression::Lz4] {
             let batch = of_1000_records(codec);
-            let part = unpacked(&batch, &[3..4, 700..702], 2_500, 10_000).unwrap();
-            assert_eq!((all_in(&part), part.complete), (vec![3, 700, 701, 702, 703], 700..704));
-            let end = unpacked(&batch, &[1..2, 997..998], usize::MAX, 10_000).unwrap();
-            assert_eq!((all_in(&end), end.complete), (vec![1, 997, 998, 999], 997..1_000));
-            assert!(unpacked(&batch, &[0..5, 10..20], 0, 10_000).is_none());
-            assert!(unpacked(&batch[..batch.len() / 2], &[0..1, 999..1_000], 0, 10_000).is_none());
+            let part = decompress_offsets(&batch, &[3..4, 700..702], 2_500, 10_000).unwrap();
+            assert_eq!((all_in(&part), part.complete_offsets), (vec![3, 700, 701, 702, 703], 700..704));
+            let end = decompress_offsets(&batch, &[1..2, 997..998], usize::MAX, 10_000).unwrap();
+            assert_eq!((all_in(&end), end.complete_offsets), (vec![1, 997, 998, 999], 997..1_000));
+            assert!(decompress_offsets(&batch, &[0..5, 10..20], 0, 10_000).is_none());
+            assert!(decompress_offsets(&batch[..batch.len() / 2], &[0..1, 999..1_000], 0, 10_000).is_none());
         }
     }
 
     #[test]
     fn a_block_or_window_of_the_codec_counts_against_the_limit() {
         for codec in [Compression::Snappy, Compression::Zstd] {
-            let cut = |bytes_max| unpacked(&of_1000_records(codec), &[3..4, 700..701], 0, bytes_max);
+            let cut = |bytes_max| decompress_offsets(&of_1000_records(codec), &[3..4, 700..701], 0, bytes_max);
             assert_eq!(all_in(&cut(4 << 20).unwrap()), [3, 700]);
             assert!(cut(10_000).is_none(), "{codec:?}");
         }

@@ -29,7 +29,7 @@ pub(crate) struct Stream<'a> {
     decompressed_bytes: usize,
     bytes_max: usize,
     /// The most memory that the decoder may hold, which limits the size of a snappy block or a zstd window.
-    held_bytes_max: usize,
+    decoder_bytes_max: usize,
 }
 
 enum Source<'a> {
@@ -66,20 +66,20 @@ impl<'a> Stream<'a> {
                 Source::Zstd(ZstdFrames { context, rest: input, is_in_frame: false })
             }
         };
-        let held_bytes_max = bytes_max.min(DECOMPRESSED_BYTES_MAX);
+        let decoder_bytes_max = bytes_max.min(DECOMPRESSED_BYTES_MAX);
         Ok(Stream {
             source,
             buffer: &mut decoder.buffer,
             ready: 0..0,
             decompressed_bytes: 0,
             bytes_max,
-            held_bytes_max,
+            decoder_bytes_max,
         })
     }
 
     /// Makes the stream fail if its decoder needs much more memory than `bytes`.
-    pub(crate) fn holding_at_most(self, bytes: usize) -> Self {
-        Stream { held_bytes_max: self.held_bytes_max.min(bytes), ..self }
+    pub(crate) fn with_memory_limit(self, bytes: usize) -> Self {
+        Stream { decoder_bytes_max: self.decoder_bytes_max.min(bytes), ..self }
     }
 
     /// The next piece, which may be empty. `None`: the input has ended where its format allows that.
@@ -111,7 +111,7 @@ impl<'a> Stream<'a> {
             Source::Zstd(frames) => frames.read(first_of(self.buffer, PIECE_BYTES)),
             Source::Snappy(blocks) => {
                 let Some(block) = blocks.next_block()? else { return Ok(None) };
-                at_most(block.bytes, self.held_bytes_max)?;
+                at_most(block.bytes, self.decoder_bytes_max)?;
                 block.decompress(first_of(self.buffer, block.bytes))?;
                 Ok(Some(block.bytes))
             }
@@ -120,8 +120,8 @@ impl<'a> Stream<'a> {
 
     fn check_size(&self, bytes: usize) -> Result<(), DecompressError> {
         // zstd reserves the window that a frame asks for, up to 128 MiB, but touches only as much as it has decompressed.
-        if matches!(&self.source, Source::Zstd(frames) if frames.context.sizeof() > self.held_bytes_max) {
-            at_most(bytes, self.held_bytes_max)?;
+        if matches!(&self.source, Source::Zstd(frames) if frames.context.sizeof() > self.decoder_bytes_max) {
+            at_most(bytes, self.decoder_bytes_max)?;
         }
         at_most(bytes, self.bytes_max)
     }

@@ -44,9 +44,9 @@ const HYBRID: Sysfs = Sysfs {
 
 impl Sysfs {
     fn topology(self, allowed: &str) -> Topology {
-        let allowed = parse_list(allowed).unwrap();
+        let allowed = parse_cpu_list(allowed).unwrap();
         let mut files = BTreeMap::from([("/sys/devices/system/node/online".to_owned(), self.online.to_owned())]);
-        for (node, cpus) in parse_list(self.online).unwrap().into_iter().zip(self.nodes) {
+        for (node, cpus) in parse_cpu_list(self.online).unwrap().into_iter().zip(self.nodes) {
             files.insert(format!("/sys/devices/system/node/node{node}/cpulist"), (*cpus).to_owned());
         }
         for &cpu in &allowed {
@@ -70,7 +70,7 @@ fn shards_take_the_sockets_in_turn_and_second_threads_last() {
     assert_eq!(topology.to_string(), "processors: 32, physical cores: 16, NUMA nodes: 2");
     let first_threads = [2, 1, 4, 3, 6, 5, 8, 7, 10, 9, 12, 11, 14, 13, 15];
     assert_eq!(placed(&topology, 30), (0, [first_threads, first_threads.map(|cpu| cpu + 16)].concat()));
-    assert_eq!(topology.node_of(17), [1, 17, 3, 19, 5, 21, 7, 23, 9, 25, 11, 27, 13, 29, 15, 31]);
+    assert_eq!(topology.cpus_on_same_node(17), [1, 17, 3, 19, 5, 21, 7, 23, 9, 25, 11, 27, 13, 29, 15, 31]);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn few_shards_use_all_nodes() {
     assert_eq!(placed(&topology, 8), (0, vec![1, 16, 32, 48, 2, 17, 33, 49]));
     let (_, mut all) = placed(&topology, 126);
     all.sort_unstable();
-    assert_eq!(all, parse_list("1-63,65-127").unwrap());
+    assert_eq!(all, parse_cpu_list("1-63,65-127").unwrap());
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_container_uses_only_its_cpuset_although_sysfs_shows_the_host() {
     let topology = EPYC.topology("14-17,79-80,100");
     assert_eq!(topology.to_string(), "processors: 7, physical cores: 5, NUMA nodes: 3");
     assert_eq!(placed(&topology, 6), (14, vec![15, 16, 100, 17, 79, 80]));
-    assert_eq!((topology.node_of(16), topology.node_of(18)), (vec![16, 80, 17], vec![]));
+    assert_eq!((topology.cpus_on_same_node(16), topology.cpus_on_same_node(18)), (vec![16, 80, 17], vec![]));
 }
 
 #[test]
@@ -133,20 +133,20 @@ fn this_machine_has_the_processors_that_the_process_may_use() {
 #[test]
 fn helper_threads_stay_on_their_node_and_off_their_executors_processor() {
     let topology = EPYC.topology("14-17,79-80,100");
-    assert_eq!(topology.helpers_of(16), [80, 17]);
-    assert_eq!(topology.helpers_of(100), [14, 15, 79, 16, 80, 17], "the node has no other");
-    assert_eq!(EPYC.topology("3").helpers_of(3), [3]);
+    assert_eq!(topology.helper_cpus_for(16), [80, 17]);
+    assert_eq!(topology.helper_cpus_for(100), [14, 15, 79, 16, 80, 17], "the node has no other");
+    assert_eq!(EPYC.topology("3").helper_cpus_for(3), [3]);
 }
 
 #[test]
 fn the_helper_threads_of_the_metadata_executor_stay_on_its_core() {
-    assert_eq!(EPYC.topology("0-3,64-67").helpers_of(0), [0, 64]);
-    assert_eq!([0, 1].map(|cpu| EPYC.topology("0-1").helpers_of(cpu)), [[0], [0]]);
+    assert_eq!(EPYC.topology("0-3,64-67").helper_cpus_for(0), [0, 64]);
+    assert_eq!([0, 1].map(|cpu| EPYC.topology("0-1").helper_cpus_for(cpu)), [[0], [0]]);
 }
 
 #[test]
 fn the_helper_threads_of_isolated_shards_each_get_another_processor() {
-    let topology = Topology::read(&[1, 2, 3], |path| (path == ISOLATED_CPUS).then(|| "1-7\n".into()));
-    assert_eq!(topology.isolated_processors(), 3);
-    assert_eq!([1, 2, 3].map(|cpu| topology.helpers_of(cpu)), [[1], [3], [1]]);
+    let topology = Topology::read(&[1, 2, 3], |path| (path == ISOLATED_CPUS_PATH).then(|| "1-7\n".into()));
+    assert_eq!(topology.isolated_processor_count(), 3);
+    assert_eq!([1, 2, 3].map(|cpu| topology.helper_cpus_for(cpu)), [[1], [3], [1]]);
 }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use extensions::load::{Counters, CpuQuota, Follower, Processors, Shard, Stages, Times, machine_id};
+use extensions::load::{
+    Counters, CpuQuota, FollowerCounters, ProcessorTimes, Shard, StageLatencies, Times, machine_id,
+};
 use metrics::ShardMetrics;
 use metrics::instrument::LatencyMs;
-use runtime::{CpuLimit, Rt};
+use runtime::Rt;
 
 use crate::{Shared, lock};
 
@@ -15,7 +17,7 @@ const TICK_NS: u64 = 10_000_000;
 
 pub(super) fn read(shared: &Shared, process_id: &str) -> Counters {
     let shards = &shared.metrics.shards;
-    let mut followers = BTreeMap::<i32, Follower>::new();
+    let mut followers = BTreeMap::<i32, FollowerCounters>::new();
     for (broker, lag) in shards.iter().flat_map(|shard| shard.lag_by_follower.each()) {
         followers.entry(*broker).or_default().lag.add(&with_buckets(lag));
     }
@@ -33,8 +35,11 @@ pub(super) fn read(shared: &Shared, process_id: &str) -> Counters {
         process_cpu_ns: metrics::process_cpu_time().map(ns),
         shards: shards.iter().map(|shard| of_shard(shard)).collect(),
         processors: std::fs::read_to_string("/proc/stat").ok().and_then(|it| processors(&it, runtime::allowed_cpus())),
-        cpu_quota: runtime::cpu_limit().map(|CpuLimit { processors, periods, throttled_periods, throttled }| {
-            CpuQuota { processors, periods, throttled_periods, throttled_ns: ns(throttled) }
+        cpu_quota: runtime::cpu_limit().map(|limit| CpuQuota {
+            processors: limit.quota_processors,
+            periods: limit.periods,
+            throttled_periods: limit.throttled_periods,
+            throttled_ns: ns(limit.throttled_time),
         }),
         stages: stages(|stage| {
             let mut sum = Times::default();
@@ -44,7 +49,7 @@ pub(super) fn read(shared: &Shared, process_id: &str) -> Counters {
         followers,
         under_replicated_partitions,
         throttled_requests: shards.iter().map(|shard| shard.throttled.get()).sum(),
-        throttled_ns: lock(&shared.reporter).window.throttled_ns(),
+        throttled_ns_by_client_id: lock(&shared.reporter).window.throttled_ns(),
     }
 }
 
@@ -65,11 +70,11 @@ pub(super) fn of_shard(shard: &ShardMetrics) -> Shard {
     }
 }
 
-fn stages(read: impl Fn(fn(&ShardMetrics) -> &LatencyMs) -> Times) -> Stages {
-    Stages {
-        queue: read(|shard| &shard.stage_queue),
+fn stages(read: impl Fn(fn(&ShardMetrics) -> &LatencyMs) -> Times) -> StageLatencies {
+    StageLatencies {
+        queue_wait: read(|shard| &shard.stage_queue),
         append: read(|shard| &shard.stage_append),
-        acks: read(|shard| &shard.stage_acks),
+        acks_wait: read(|shard| &shard.stage_acks),
         produce: read(|shard| &shard.produce),
         flush: read(|shard| &shard.flush_turn),
     }
@@ -81,7 +86,7 @@ fn times(histogram: &LatencyMs) -> Times {
 }
 
 pub(super) fn with_buckets(histogram: &LatencyMs) -> Times {
-    Times { buckets: histogram.buckets().collect(), ..times(histogram) }
+    Times { counts_by_upper_bound_us: histogram.buckets().collect(), ..times(histogram) }
 }
 
 fn ns(time: Duration) -> u64 {
@@ -90,10 +95,10 @@ fn ns(time: Duration) -> u64 {
 
 /// Sums the times of the `allowed` processors from the text of /proc/stat (see proc_stat(5)). Returns `None` if one of
 /// them is missing there, as in containers that renumber processors.
-fn processors(stat: &str, allowed: Vec<usize>) -> Option<Processors> {
+fn processors(stat: &str, allowed: Vec<usize>) -> Option<ProcessorTimes> {
     let lines = BTreeMap::from_iter(stat.lines().filter_map(|line| line.split_once(' ')));
-    let mut sum = Processors { allowed, ..Processors::default() };
-    for number in &sum.allowed {
+    let mut sum = ProcessorTimes { allowed_cpus: allowed, ..ProcessorTimes::default() };
+    for number in &sum.allowed_cpus {
         let words = lines.get(&*format!("cpu{number}"))?.split_whitespace();
         let ticks = Vec::from_iter(words.map_while(|word| word.parse::<u64>().ok()));
         let [user, nice, system, idle, iowait, irq, softirq, steal] = *ticks.first_chunk()?;

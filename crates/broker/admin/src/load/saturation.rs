@@ -31,9 +31,10 @@ const OTHER_WORK: &str = "The shard's partitions have too little traffic to expl
 /// Returns a finding with the likely cause if a shard is saturated while others are mostly idle. Both arguments list
 /// all shards of one broker.
 pub(super) fn find_saturated_beside_idle(shards: &[ShardRates], traffic: &[ShardTraffic]) -> Option<Trouble> {
-    let saturated = shards.iter().filter(|it| it.working >= BUSY_SHARE);
-    let ShardRates { broker, shard, .. } = saturated.clone().max_by(|a, b| a.working.total_cmp(&b.working))?;
-    let idle = shards.iter().filter(|it| it.working + it.waiting.unwrap_or(0.0) < IDLE_SHARE);
+    let saturated = shards.iter().filter(|it| it.working_fraction >= BUSY_SHARE);
+    let ShardRates { broker, shard, .. } =
+        saturated.clone().max_by(|a, b| a.working_fraction.total_cmp(&b.working_fraction))?;
+    let idle = shards.iter().filter(|it| it.working_fraction + it.cpu_wait_fraction.unwrap_or(0.0) < IDLE_SHARE);
     let idle_bytes: u64 = idle.clone().filter_map(|it| traffic.get(it.shard)).map(|it| it.bytes).sum();
     let idle = idle.count();
     let mean_idle_bytes = idle_bytes.checked_div(idle as u64)?;
@@ -63,8 +64,11 @@ mod tests {
 
     /// Runs the check on `shards`, each given as its load and the traffic of its partitions in units of 64 KiB.
     fn found<const N: usize>(shards: [(f64, &[u64]); N]) -> Option<Trouble> {
-        let rates: [_; N] =
-            std::array::from_fn(|shard| ShardRates { shard, working: shards[shard].0, ..ShardRates::default() });
+        let rates: [_; N] = std::array::from_fn(|shard| ShardRates {
+            shard,
+            working_fraction: shards[shard].0,
+            ..ShardRates::default()
+        });
         let traffic = shards.map(|(_, partitions)| {
             let mut traffic = ShardTraffic::default();
             for (index, units) in (0..).zip(partitions) {

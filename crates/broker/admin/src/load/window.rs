@@ -100,7 +100,7 @@ impl LoadWindow {
         let clients =
             tally.rows().iter().map(|(it, usage)| ClientRates { client: it.clone(), usage: *usage / seconds });
         let all = Busiest {
-            seconds,
+            period_seconds: seconds,
             clients: clients.collect(),
             other_clients: tally.others() / seconds,
             topics: self.topics(seconds),
@@ -142,8 +142,8 @@ impl LoadWindow {
         Some(ShardRates {
             broker: self.me.0,
             shard,
-            working: share(first.working_ns, last.working_ns),
-            waiting: first.waiting_ns.zip(last.waiting_ns).map(|(first, last)| share(first, last)),
+            working_fraction: share(first.working_ns, last.working_ns),
+            cpu_wait_fraction: first.waiting_ns.zip(last.waiting_ns).map(|(first, last)| share(first, last)),
             connections: self.metrics.shards[shard].connections_open.get().unsigned_abs(),
             produced_bytes: rate(first.produced_bytes, last.produced_bytes),
             produced_records: rate(first.produced_records, last.produced_records),

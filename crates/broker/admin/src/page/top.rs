@@ -46,7 +46,7 @@ fn clients(view: &View<'_>, busiest: &Busiest) -> Markup {
         html! { td colspan=(2 + usize::from(shows_users)) { em { "all other clients" } } (figures(&busiest.other_clients)) }
     });
     let note = html! {
-        "in the last " (busiest.seconds.round()) " s"
+        "in the last " (busiest.period_seconds.round()) " s"
         span .choice { "by " @for (order, name) in ORDERS {
             @let link = PageQuery { order, ..view.query.clone() }.link(0);
             a href=(link) aria-current=[(order == view.query.order).then_some("true")] { (name) }
@@ -73,7 +73,7 @@ fn figures(usage: &Usage) -> Markup {
         (figure(Some(rate(usage.consumed_bytes))))
         (frequency(usage.produced_records + usage.consumed_records))
         (frequency(usage.requests))
-        (figure(usage.batch_bytes().map(bytes)))
+        (figure(usage.mean_batch_bytes().map(bytes)))
         td .number {
             @if usage.throttled_seconds > 0.0 { (badge("warning", &(millis(usage.throttled_seconds * 1e3) + "/s"))) } @else { (DASH) }
         }
@@ -101,8 +101,8 @@ fn shards(shards: &[ShardRates]) -> Markup {
         html! {
             (broker_link(BrokerId(it.broker)))
             td { (it.shard) }
-            td { (bar(it.working, it.working >= FULL_SHARE)) }
-            (cpu_wait(it.waiting))
+            td { (bar(it.working_fraction, it.working_fraction >= FULL_SHARE)) }
+            (cpu_wait(it.cpu_wait_fraction))
             (figure(Some(number(it.connections))))
             (figure(Some(rate(it.produced_bytes))))
             (figure(Some(rate(it.consumed_bytes))))

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use model::Monotonic;
-use runtime::{LIBRARY_SILENCE_MAX, LibraryCallError, Rt, Urgency};
+use runtime::{LIBRARY_CALLS_STUCK_AFTER, LibraryCallError, Rt, Urgency};
 
 use crate::broker::Broker;
 use crate::{Close, Session};
@@ -200,8 +200,8 @@ fn on_library_error(broker: &Broker, session: &Session, why: LibraryCallError) -
         LibraryCallError::Busy => Close::TooManyLogins,
         LibraryCallError::Blocked => {
             let reason = format!(
-                "GSSAPI: the Kerberos library has not answered for {LIBRARY_SILENCE_MAX:?}; look for a process that \
-                 locks the keytab or the replay cache (`lslocks`), or for a file system that hangs"
+                "GSSAPI: the Kerberos library has not answered for {LIBRARY_CALLS_STUCK_AFTER:?}; look for a process \
+                 that locks the keytab or the replay cache (`lslocks`), or for a file system that hangs"
             );
             session.on_failed_login(broker, None, &reason);
             Close::LoginFailed

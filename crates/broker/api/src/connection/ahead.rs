@@ -63,7 +63,7 @@ async fn run_turn(broker: &Broker, connection: &Connection, index: usize) -> boo
     if !responses.with_queued(index, |request| try_start(broker, connection, request)) {
         return false;
     }
-    if broker.config.injected.overtake_commits && index == 0 {
+    if broker.config.injected.reorder_offset_commits && index == 0 {
         return true;
     }
     poll_fn(|context| responses.with_queued(index, |request| poll_turn(&mut request.pending, context))).await

@@ -77,7 +77,7 @@ async fn log_in(
         checked?;
         if !session.login.expects_bare_token() && bytes >= 2 {
             let key = frames.peek(2).await?.get_i16();
-            if sasl.kerberos.is_some() && key.to_be_bytes()[0] == gssapi::FIRST_BYTE {
+            if sasl.kerberos.is_some() && key.to_be_bytes()[0] == gssapi::TICKET_TOKEN_FIRST_BYTE {
                 // Kafka before 4.0 accepts a Kerberos ticket without a SaslHandshake before it, and Sarama relies on
                 // that.
                 session.login.begin(&broker.rt, sasl, Mechanism::Gssapi.name(), true).map_err(|_| Close::NoLogin)?;

@@ -5,7 +5,7 @@
 //! *Invariants*: a batch keeps its codec, and never grows. One that cannot be cut is sent whole. A shard cuts one
 //! compressed batch at a time, so the disk keeps a thread of the blocking pool.
 
-use records::batch::{self, BatchHeader, Compression, SharedBatches, Unpacked};
+use records::batch::{self, BatchHeader, Compression, DecompressedRecords, SharedBatches};
 use runtime::local::Permit;
 
 use super::Queues;
@@ -24,7 +24,7 @@ const PACKED_HERE_BYTES_MAX: usize = 32 << 10;
 
 /// Records of a stock's batch that were decompressed for the next fetches.
 pub(super) struct KeptRecords {
-    records: Unpacked,
+    records: DecompressedRecords,
     /// The records have their own charge, because no share pays for the stock of a retry.
     _memory: Permit,
 }
@@ -41,7 +41,7 @@ impl Queues {
             let positions = first.positions.start..run[run.len() - 1].positions.end;
             let cut = match codec_to_cut(stock, first) {
                 None => None,
-                Some(Compression::None) => batch::narrowed(&stock.bytes[positions.clone()], &first.offsets),
+                Some(Compression::None) => batch::copy_with_offsets(&stock.bytes[positions.clone()], &first.offsets),
                 // Boxed to keep the task of each fetch small.
                 Some(codec) => Box::pin(self.cut_compressed(stock, first, codec)).await,
             };
@@ -64,30 +64,32 @@ impl Queues {
             return None;
         };
         match narrowed.len() {
-            _ if self.cx.config.injected.shares.drop_cut_batch => Some(Vec::new()),
-            ..=PACKED_HERE_BYTES_MAX => batch::packed(&narrowed, codec),
-            _ => self.cx.rt.unblock(move || batch::packed(&narrowed, codec)).await,
+            _ if self.cx.config.injected.shares.omit_trimmed_batch => Some(Vec::new()),
+            ..=PACKED_HERE_BYTES_MAX => batch::compress_fast(&narrowed, codec),
+            _ => self.cx.rt.unblock(move || batch::compress_fast(&narrowed, codec)).await,
         }
     }
 
     /// Returns an uncompressed batch with the portion's records.
     async fn unpack(&self, stock: &Stock, portion: &Portion) -> Option<Vec<u8>> {
         let wanted = portion.offsets.first()?.start..portion.offsets.last()?.end;
-        let has_all =
-            |records: &&Unpacked| records.complete.start <= wanted.start && wanted.end <= records.complete.end;
+        let has_all = |records: &&DecompressedRecords| {
+            records.complete_offsets.start <= wanted.start && wanted.end <= records.complete_offsets.end
+        };
         if let Some(records) = stock.unpacked.borrow().as_ref().map(|kept| &kept.records).filter(has_all) {
-            return records.narrowed(&portion.offsets);
+            return records.to_batch(&portion.offsets);
         }
         // A retry must not displace the new records.
-        stock.unpacked.borrow_mut().take_if(|kept| kept.records.complete.end < wanted.end);
+        stock.unpacked.borrow_mut().take_if(|kept| kept.records.complete_offsets.end < wanted.end);
         let keeps = stock.unpacked.borrow().is_none();
         let bytes_max = unpacked_bytes_max(self.memory.total());
         // The other half of the room is for other partitions.
         let ahead_bytes = if keeps { bytes_max.min(self.room_to_keep() / 2) } else { 0 };
         let packed = stock.bytes.slice(portion.positions.clone());
         let offsets = portion.offsets.clone();
-        let records = self.cx.rt.unblock(move || batch::unpacked(&packed, &offsets, ahead_bytes, bytes_max)).await?;
-        let narrowed = records.narrowed(&portion.offsets);
+        let records =
+            self.cx.rt.unblock(move || batch::decompress_offsets(&packed, &offsets, ahead_bytes, bytes_max)).await?;
+        let narrowed = records.to_batch(&portion.offsets);
         if keeps
             && self.may_keep(records.held_bytes())
             && let Some(memory) = self.memory.try_acquire(records.held_bytes())
@@ -130,7 +132,7 @@ mod tests {
         let mut packed = Vec::new();
         header.write(&compress(codec, &plain[batch::HEADER_BYTES..]), &mut packed);
         let bytes_max = unpacked_bytes_max(StoredMemory::new(shard_mib << 20, 1).queues);
-        batch::unpacked(&packed, offsets, 0, bytes_max).is_some()
+        batch::decompress_offsets(&packed, offsets, 0, bytes_max).is_some()
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub(super) fn fitted_to_screen(mut load: ClusterLoad, order: Order, width: usize
 
 fn with_width(ClusterLoad { brokers, missing, busiest }: &ClusterLoad, width: usize) -> String {
     let mut head =
-        format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.seconds);
+        format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.period_seconds);
     head.extend(missing.iter().map(|broker| printable(&broker.line()) + "\n"));
     head.extend(busiest.troubles.iter().map(|it| wrapped("", &it.what, width) + &wrapped("  ", &it.remedy, width)));
     let clients = table_within_width(width, |name_chars| clients(busiest, name_chars));
@@ -89,7 +89,7 @@ fn clients(busiest: &Busiest, name_chars: usize) -> String {
             bytes(usage.produced_bytes),
             bytes(usage.consumed_bytes),
             or_dash((usage.throttled_seconds > 0.0).then(|| number(usage.throttled_seconds * 1e3) + " ms")),
-            or_dash(usage.batch_bytes().map(bytes)),
+            or_dash(usage.mean_batch_bytes().map(bytes)),
             number(usage.produced_records + usage.consumed_records),
             number(usage.requests),
         ]
@@ -121,8 +121,8 @@ fn shards(shards: &[ShardRates]) -> String {
         [
             it.broker.to_string(),
             it.shard.to_string(),
-            percent(it.working),
-            or_dash(it.waiting.map(percent)),
+            percent(it.working_fraction),
+            or_dash(it.cpu_wait_fraction.map(percent)),
             thousands(it.connections),
             bytes(it.produced_bytes),
             bytes(it.consumed_bytes),

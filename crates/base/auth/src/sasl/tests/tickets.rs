@@ -8,17 +8,22 @@ struct Unsigned {
     proof: &'static [u8],
 }
 
-impl Tickets for Unsigned {
-    fn accept(&self, token: &[u8], offer: &[u8]) -> Result<AcceptedTicket, TicketRefusal> {
+impl TicketVerifier for Unsigned {
+    fn accept(&self, token: &[u8], layer_offer: &[u8]) -> Result<AcceptedTicket, TicketRefusal> {
         let principal = String::from_utf8_lossy(&token[1..]).into();
-        Ok(AcceptedTicket { principal, proof: self.proof.into(), offer: offer.into(), context: Vec::new().into() })
+        Ok(AcceptedTicket {
+            principal,
+            mutual_auth_token: self.proof.into(),
+            signed_layer_offer: layer_offer.into(),
+            security_context: Vec::new().into(),
+        })
     }
 
-    fn user(&self, principal: &str) -> Result<String, &'static str> {
+    fn user_name(&self, principal: &str) -> Result<String, &'static str> {
         Ok(principal.replace("@A", ""))
     }
 
-    fn verify(&self, _: &[u8], token: &[u8]) -> Result<Vec<u8>, String> {
+    fn verify_signed(&self, _: &[u8], token: &[u8]) -> Result<Vec<u8>, String> {
         Ok(token.into())
     }
 }
