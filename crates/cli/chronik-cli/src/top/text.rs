@@ -34,7 +34,7 @@ pub(super) fn fitted_to_screen(mut load: ClusterLoad, order: Order, width: usize
 
 fn format_tables(ClusterLoad { brokers, missing, busiest }: &ClusterLoad, width: usize) -> String {
     let mut head =
-        format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.seconds);
+        format!("{}, rates per second over the last {:.0} s\n", count(brokers.len(), "broker"), busiest.period_seconds);
     head.extend(missing.iter().map(|broker| printable(&broker.describe()) + "\n"));
     head.extend(busiest.troubles.iter().map(|it| wrapped("", &it.what, width) + &wrapped("  ", &it.remedy, width)));
     let clients = table_within_width(width, |name_chars_max| clients_table(busiest, name_chars_max));
@@ -89,7 +89,7 @@ fn clients_table(busiest: &Busiest, name_chars_max: usize) -> String {
             format_bytes(usage.produced_bytes),
             format_bytes(usage.consumed_bytes),
             or_dash((usage.throttled_seconds > 0.0).then(|| format_number(usage.throttled_seconds * 1e3) + " ms")),
-            or_dash(usage.batch_bytes().map(format_bytes)),
+            or_dash(usage.mean_batch_bytes().map(format_bytes)),
             format_number(usage.produced_records + usage.consumed_records),
             format_number(usage.requests),
         ]
@@ -121,8 +121,8 @@ fn shards_table(shards: &[ShardRates]) -> String {
         [
             it.broker.to_string(),
             it.shard.to_string(),
-            percent(it.working),
-            or_dash(it.waiting.map(percent)),
+            percent(it.working_fraction),
+            or_dash(it.cpu_wait_fraction.map(percent)),
             thousands(it.connections),
             format_bytes(it.produced_bytes),
             format_bytes(it.consumed_bytes),
