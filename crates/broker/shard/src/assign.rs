@@ -233,7 +233,7 @@ impl Assigner {
                 false
             }
         });
-        self.replicas.leader_timer_wanted.notify();
+        self.replicas.leader_timer_wake_up.notify();
         if goes_on != Some(false) {
             return Ok(());
         }
@@ -303,7 +303,7 @@ impl Assigner {
         drop(table);
         match serves {
             true => self.replicas.append_early(id),
-            false => self.replicas.leader_timer_wanted.notify(),
+            false => self.replicas.leader_timer_wake_up.notify(),
         }
     }
 
@@ -379,7 +379,7 @@ impl Assigner {
                 }
             });
         }
-        self.replicas.leader_timer_wanted.notify();
+        self.replicas.leader_timer_wake_up.notify();
         self.followers.on_brokers(image, |broker| delta.brokers.contains(&broker));
     }
 }

@@ -23,7 +23,7 @@ use model::{BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use super::context::Context;
 use link::LeaderCalls;
 pub use offsets::LogOffsets;
-pub(crate) use offsets::STARTS_WAIT;
+pub(crate) use offsets::SHARE_STARTS_WAIT;
 use table::Call;
 
 /// A leader answers sooner, unless its disk is slow.

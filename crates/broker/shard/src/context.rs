@@ -166,7 +166,7 @@ impl Context {
 
     /// Waits until this shard has applied all metadata that was committed before the call. Returns false if
     /// that cannot be proven.
-    pub async fn await_current(&self) -> bool {
+    pub async fn await_current_metadata(&self) -> bool {
         self.config.injected.confirm_without_read_index || self.ask_metadata_core(AwaitCurrent).await.unwrap_or(false)
     }
 

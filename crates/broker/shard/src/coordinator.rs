@@ -187,7 +187,7 @@ impl<M: Machine> Coordinator<M> {
 
     /// Looks at the partition's leader. Returns `None` if this coordinator's leadership has ended.
     fn of_leader<T>(&self, all: &Coordinators<M>, look: impl FnOnce(&Leader) -> T) -> Option<T> {
-        all.replicas.leader_in(self.partition, self.leader_epoch).as_deref().map(look)
+        all.replicas.leader_in_epoch(self.partition, self.leader_epoch).as_deref().map(look)
     }
 
     fn high_watermark(&self, all: &Coordinators<M>) -> Option<i64> {

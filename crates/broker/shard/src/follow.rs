@@ -75,7 +75,7 @@ impl Followers {
     /// Requests a session on the stream to the partition's leader. Called when a follower gets a leader, or when its
     /// leader changes or moves.
     pub(crate) fn follow_on_stream(self: &Rc<Self>, image: &Image, leader: Option<BrokerId>, id: PartitionId) {
-        let leader = leader.filter(|_| !self.replicas.states.is_paused(id));
+        let leader = leader.filter(|_| !self.replicas.states.is_following_paused(id));
         let stream = leader.and_then(|leader| self.stream_to(image, leader, id));
         let table = &mut *self.replicas.table_mut();
         let Some(following) = table.following(id) else { return };

@@ -60,7 +60,7 @@ impl Housekeeping {
             if !self.replicas.states.ids_lacking_space().is_empty() {
                 assigner.assign_again().await;
             }
-            self.logs.tend_journals();
+            self.logs.schedule_quiet_write_backs();
             self.replicas.limit_aborts();
             self.log_refused();
             self.replicas.update_metrics(round);

@@ -106,7 +106,7 @@ impl Leaders {
         self.replicas.update(|table, effects| {
             stream.open_partitions().into_iter().for_each(|id| self.leave(table, stream, id, effects))
         });
-        self.replicas.leader_timer_wanted.notify();
+        self.replicas.leader_timer_wake_up.notify();
     }
 
     /// Ends the streams that a broker has opened with an earlier broker epoch.

@@ -88,7 +88,7 @@ use log_dirs::LogDirs;
 use logs::Logs;
 use reads::Reads;
 use repair::Repairs;
-use replicas::{BatchComparer, FailureReporter, Replicas};
+use replicas::{FailureReporter, Replicas, RetryComparer};
 use scrub::Scrubber;
 use tiering::Tiering;
 
@@ -167,10 +167,10 @@ impl Shard {
         ));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
         cx.rt.spawn(repairs.clone().run());
-        cx.rt.spawn(reads.clone().deliver());
+        cx.rt.spawn(reads.clone().push_to_subscribers());
         cx.rt.spawn(leaders.clone().propose());
         cx.rt.spawn(FailureReporter::new(cx.clone(), replicas.clone()).run());
-        cx.rt.spawn(BatchComparer::new(cx.clone(), replicas.clone()).run());
+        cx.rt.spawn(RetryComparer::new(cx.clone(), replicas.clone()).run());
         cx.rt.spawn(logs.clone().watch_disks());
         cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone(), transactions.clone()));
         cx.rt.spawn(transactions.clone().keep_time());
@@ -222,7 +222,9 @@ impl Shard {
             ShardRequest::AcquireShares(call) => {
                 self.finish_in_task::<AcquireShares>(caller, self.queues.clone().acquire(call))
             }
-            ShardRequest::MeasureShares(call) => caller.reply::<MeasureShares>(self.queues.measure(&call)),
+            ShardRequest::MeasureShares(call) => {
+                caller.reply::<MeasureShares>(self.queues.estimate_available_bytes(&call))
+            }
             ShardRequest::AwaitShares(call) => {
                 self.finish_in_task::<AwaitShares>(caller, self.queues.clone().wait(call))
             }
@@ -250,7 +252,7 @@ impl Shard {
             ShardRequest::ListGroups(_) => caller.reply::<ListGroups>(self.coordinators.statuses()),
             ShardRequest::ListEnds(call) => caller.reply::<ListEnds>(self.reads.ends(&call.0)),
             ShardRequest::FindStarts(call) => {
-                self.serve_in_task(caller, call, async |shard, call| shard.queues.find_starts(call).await);
+                self.serve_in_task(caller, call, async |shard, call| shard.queues.find_share_starts(call).await);
             }
             ShardRequest::FindNext(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.find_next(call.0).await);
@@ -355,8 +357,8 @@ impl Shard {
     }
 
     /// Asks the partitions' leaders, on whichever brokers they are, where a share group starts in their logs.
-    pub fn find_starts(&self, call: FindStarts) -> LocalBoxFuture<'_, Starts> {
-        Box::pin(self.calls.find_starts(call))
+    pub fn find_share_starts(&self, call: FindStarts) -> LocalBoxFuture<'_, Starts> {
+        Box::pin(self.calls.find_share_starts(call))
     }
 
     /// From now on, clients that wait for records are answered at once.
@@ -365,7 +367,7 @@ impl Shard {
     }
 
     /// Whether the broker is ending its clients' connections, because it is about to stop.
-    pub fn dismisses_clients(&self) -> bool {
+    pub fn is_disconnecting_clients(&self) -> bool {
         self.waiting_is_over.raised().now_or_never().is_some()
     }
 
@@ -379,12 +381,12 @@ impl Shard {
     }
 
     /// Flushes and answers everything that was appended, then writes the checkpoint. Work that only shortens the next
-    /// start ends at `deadline`.
-    pub fn stop(&self, deadline: Monotonic) -> LocalBoxFuture<'_, ()> {
+    /// start ends at `optional_work_deadline`.
+    pub fn stop(&self, optional_work_deadline: Monotonic) -> LocalBoxFuture<'_, ()> {
         Box::pin(async move {
-            self.followers.await_truncations(deadline).await;
+            self.followers.await_truncations(optional_work_deadline).await;
             self.cx.begin_stop();
-            self.logs.stop(deadline).await;
+            self.logs.stop(optional_work_deadline).await;
         })
     }
 }

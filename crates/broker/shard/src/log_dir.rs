@@ -52,7 +52,7 @@ const DIRECTORY_WAIT: Duration = Duration::from_secs(10);
 const DIRECTORY_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The initial size of the epoch journals of all shards in a directory together. It is limited because each start reads
 /// and writes all of them. A journal that fills up grows.
-const EPOCH_JOURNALS_BYTES: u64 = 16 << 20;
+const EPOCH_JOURNALS_INITIAL_BYTES: u64 = 16 << 20;
 
 pub struct LogDir {
     cx: Rc<Context>,
@@ -95,7 +95,8 @@ impl LogDir {
         start: DirectoryStart,
         journal_budget: Rc<JournalBudget>,
     ) -> LogDir {
-        let (path, number) = (&start.path, cx.id.0 as u32);
+        let path = &start.path;
+        let number = cx.id.0 as u32;
         let data_dir = DataDir::attach(&disk, path, &start.identity, start.found);
         let open = async || Barrier::open(&disk, path).await;
         let barrier = shortage::wait_out(&cx.rt, "waiting to start", DiskError::is_shortage, open).await;
@@ -104,9 +105,10 @@ impl LogDir {
         let (generation, changes) = start.epochs;
         // Half of the free space stays for the checkpoints.
         let share = disk.space(path).await.map_or(u64::MAX, |space| space.free_bytes / (2 * cx.shards as u64));
-        let bytes = limits::EPOCH_JOURNAL_BYTES.min(EPOCH_JOURNALS_BYTES / cx.shards as u64).min(share);
+        let bytes = limits::EPOCH_JOURNAL_BYTES.min(EPOCH_JOURNALS_INITIAL_BYTES / cx.shards as u64).min(share);
         let epochs = EpochJournal::new(&disk, path, generation, number, bytes, changes.clone());
-        let (keep_ms, bytes_min) = (cx.config.broker.log_segment_reuse_ms, cx.config.journal.reused_bytes_min);
+        let keep_ms = cx.config.broker.log_segment_reuse_ms;
+        let bytes_min = cx.config.journal.reused_bytes_min;
         let rt = cx.rt.clone();
         let drive = DriveShare::new(start.drive, cx.id, move || rt.now());
         let dir = LogDir {
@@ -135,7 +137,7 @@ impl LogDir {
             data_dir,
         };
         match barrier {
-            Ok(_) => dir.resume_journal().await,
+            Ok(_) => dir.reuse_journal_files().await,
             Err(error) => dir.fail(error),
         }
         dir

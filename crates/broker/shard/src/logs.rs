@@ -24,21 +24,21 @@ use super::log_dir::{LogDir, NotOpened};
 use super::log_dirs::LogDirs;
 use super::replicas::{FullDiskRemedies, Replicas};
 
-pub(super) use files::HeldFiles;
+pub(super) use files::HeldLogFiles;
 
 pub(super) struct Logs {
     cx: Rc<Context>,
     pub(super) dirs: Rc<LogDirs>,
     replicas: Rc<Replicas>,
-    pub(super) full_disks: FullDiskRemedies,
+    pub(super) full_disk_remedies: FullDiskRemedies,
     /// The time after which a stopping shard begins no write-back or other work that only shortens the next start.
-    stop_deadline: Cell<Option<Monotonic>>,
+    optional_work_deadline: Cell<Option<Monotonic>>,
 }
 
 impl Logs {
     pub(super) fn new(cx: Rc<Context>, dirs: Rc<LogDirs>, replicas: Rc<Replicas>) -> Logs {
-        let full_disks = FullDiskRemedies::new(cx.clone(), replicas.clone());
-        Logs { cx, dirs, replicas, full_disks, stop_deadline: Cell::new(None) }
+        let full_disk_remedies = FullDiskRemedies::new(cx.clone(), replicas.clone());
+        Logs { cx, dirs, replicas, full_disk_remedies, optional_work_deadline: Cell::new(None) }
     }
 
     /// The directory of a replica, open or not. Returns an error if the directory has failed or is gone.

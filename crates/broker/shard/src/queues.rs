@@ -40,7 +40,7 @@ use crate::reads::Reads;
 use crate::replicas::Replicas;
 use counts::CountsByGroup;
 use share::SharePartition;
-use start::SlowSearch;
+use start::SlowStartSearch;
 
 /// How long an acknowledgement waits until the coordinator has stored it. Clients give up after 30 seconds by default.
 const STORE_WAIT: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// The pauses between failed calls to a coordinator.
 const BACKOFF: Backoff = Backoff::from_millis(2, 200);
 
-type GroupShares = BTreeMap<PartitionId, Rc<SharePartition>>;
+type SharePartitionsOfGroup = BTreeMap<PartitionId, Rc<SharePartition>>;
 
 pub(crate) struct Queues {
     cx: Rc<Context>,
@@ -58,13 +58,15 @@ pub(crate) struct Queues {
     calls: Rc<Calls>,
     /// A lock that lets one read at a time decompress, because the window of a codec can take megabytes.
     decoders: Budget,
-    groups: RefCell<BTreeMap<Arc<str>, GroupShares>>,
-    /// The share-partitions with changes to store, by the partition of their coordinator. A task works off each entry.
-    unstored: RefCell<Map<PartitionId, VecDeque<Rc<SharePartition>>>>,
-    /// The number of the shard's last write of a progress. All share-partitions use one counter, so that a late write
-    /// of an ended one has a lower number than the writes of its successor.
+    groups: RefCell<BTreeMap<Arc<str>, SharePartitionsOfGroup>>,
+    /// The share-partitions with changes that have yet to be stored, by the `__consumer_offsets` partition of their
+    /// coordinator. Each entry has a task that writes these changes.
+    unstored_by_coordinator: RefCell<Map<PartitionId, VecDeque<Rc<SharePartition>>>>,
+    /// The sequence number of this shard's latest write of a share group's progress. All share-partitions use this one
+    /// counter, so a delayed write of a share-partition that has ended has a lower number than any write of the
+    /// share-partition that replaces it.
     write_number: Cell<u64>,
-    slow_searches: RefCell<Vec<SlowSearch>>,
+    slow_start_searches: RefCell<Vec<SlowStartSearch>>,
     memory: Budget,
     given_up_lines: LogLimit,
     counts: RefCell<CountsByGroup>,
@@ -82,9 +84,9 @@ impl Queues {
             calls,
             decoders: Budget::new(1),
             groups: RefCell::default(),
-            unstored: RefCell::default(),
+            unstored_by_coordinator: RefCell::default(),
             write_number: Cell::new(0),
-            slow_searches: RefCell::default(),
+            slow_start_searches: RefCell::default(),
             memory,
             given_up_lines,
             counts: RefCell::default(),
@@ -102,7 +104,7 @@ impl Queues {
             for applied in applied {
                 outcomes.push(match applied {
                     Ok(_) if self.cx.config.injected.shares.answer_before_write => Ok(()),
-                    Ok((share, change)) => self.await_stored(&share, change, until).await,
+                    Ok((share, change)) => self.await_change_stored(&share, change, until).await,
                     Err(error) => Err(error),
                 });
             }
@@ -131,7 +133,7 @@ impl Queues {
         async move {
             let until = self.cx.rt.now().after(STORE_WAIT);
             for (share, change) in released {
-                _ = self.await_stored(&share, change, until).await;
+                _ = self.await_change_stored(&share, change, until).await;
             }
         }
     }
@@ -167,7 +169,7 @@ impl Queues {
         id: PartitionId,
         all: &[Acknowledgement],
     ) -> Result<(Rc<SharePartition>, u64), ShareError> {
-        let share = self.find(&session.group_id, id)?.ok_or(ShareError::NotHeld)?;
+        let share = self.find_share_partition(&session.group_id, id)?.ok_or(ShareError::NotHeld)?;
         let renews = |it: &Acknowledgement| it.verdict == Verdict::Renew;
         let change = self.update(&share, |state| {
             if !state.config.allows_renewal && all.iter().any(renews) {
@@ -180,7 +182,12 @@ impl Queues {
         Ok((share, change))
     }
 
-    async fn await_stored(&self, share: &SharePartition, change: u64, until: Monotonic) -> Result<(), ShareError> {
+    async fn await_change_stored(
+        &self,
+        share: &SharePartition,
+        change: u64,
+        until: Monotonic,
+    ) -> Result<(), ShareError> {
         let late = async {
             self.cx.rt.sleep_until(until).await;
             Err(ShareError::TimedOut)

@@ -15,7 +15,7 @@ mod tiered;
 use std::rc::Rc;
 
 use super::context::Context;
-use super::replicas::{Replicas, Subscriptions};
+use super::replicas::{FetchSubscriptions, Replicas};
 
 pub(crate) use range::Limit;
 
@@ -23,12 +23,12 @@ pub(crate) use range::Limit;
 pub struct Reads {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
-    pub(crate) subscriptions: Rc<Subscriptions>,
+    pub(crate) subscriptions: Rc<FetchSubscriptions>,
 }
 
 impl Reads {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Reads {
-        let subscriptions = Rc::new(Subscriptions::new(cx.clone(), replicas.clone()));
+        let subscriptions = Rc::new(FetchSubscriptions::new(cx.clone(), replicas.clone()));
         Reads { cx, replicas, subscriptions }
     }
 }

@@ -23,15 +23,16 @@ use tier::{Folder, ListCache, TierError};
 use super::context::Context;
 use blocks::Blocks;
 pub(super) use blocks::{Claim, Need};
-use epoch_ends::EpochEnds;
-pub(super) use epoch_ends::EpochSearch;
-use store_state::StoreState;
+pub(super) use epoch_ends::EpochEndSearch;
+use epoch_ends::EpochEndSearches;
+use store_state::StoreConfirmation;
 use throttle::Throttle;
 
 /// The size of a block. Starting a request to the store takes about as long as sending this many bytes.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
 const PAGE_ENTRIES_MAX: usize = 128;
-/// How many small caches of lists the budget allows for: one for each step and scrubber that can run at once.
+/// For how many private caches of list objects the memory budget has room: one for each tiering step and scrubber that
+/// can run at once.
 const STEP_CACHES: usize = 16;
 const BLOCKS_PER_PART: usize = 8;
 /// Maximum number of entries in `Remote::wanted`. Beyond it, fetches of further offsets return nothing.
@@ -45,7 +46,7 @@ pub(crate) struct Remote {
     pub(super) blocks: Blocks,
     /// The offsets that fetches have asked for, and not got.
     pub(super) wanted: RefCell<BTreeMap<(PartitionId, i64), Wanted>>,
-    pub(super) epoch_ends: EpochEnds,
+    pub(super) epoch_end_searches: EpochEndSearches,
     /// Limits the searches through lists, each of which holds a list that the cache may not have room for.
     pub(super) searches: Budget,
     /// The memory for the parts that are being uploaded, or downloaded for a check.
@@ -58,7 +59,7 @@ pub(crate) struct Remote {
     pub(super) has_empty_tier: Notify,
     /// Notified when a disk needs the space of uploaded records.
     pub(super) needs_space: Notify,
-    store_state: Cell<StoreState>,
+    store_state: Cell<StoreConfirmation>,
     bytes_max: usize,
     warnings: LogLimit,
 }
@@ -77,7 +78,7 @@ impl Remote {
             upload_memory: Budget::new(bytes_max / 4),
             upload_turn: Budget::new(1),
             wanted: RefCell::default(),
-            epoch_ends: EpochEnds::default(),
+            epoch_end_searches: EpochEndSearches::default(),
             searches: Budget::new((bytes_max >> 22).clamp(2, 32)),
             upload_rate: Throttle::new(|config| config.remote_log_manager_copy_max_bytes_per_second),
             download_rate: Throttle::new(|config| config.remote_log_manager_fetch_max_bytes_per_second),
@@ -125,10 +126,10 @@ impl Remote {
     }
 
     pub(super) fn folder(&self, id: PartitionId) -> Result<Folder, TierError> {
-        self.folder_in(self.topic_folder(id), id.partition)
+        self.partition_folder(self.topic_folder(id), id.partition)
     }
 
-    pub(super) fn folder_in(&self, topic_folder: TopicId, partition: i32) -> Result<Folder, TierError> {
+    pub(super) fn partition_folder(&self, topic_folder: TopicId, partition: i32) -> Result<Folder, TierError> {
         Ok(Folder::new(self.store()?.clone(), self.lists.clone(), topic_folder, partition))
     }
 
@@ -160,8 +161,8 @@ impl Remote {
     }
 }
 
-/// The size of the cache of one step or scrubber. On a shard with very little memory it is 0, because it would not hold
-/// one list.
+/// The size of the private cache of list objects that one tiering step or scrubber gets. It is 0 on a shard with very
+/// little memory, where the cache would be too small for a single list.
 fn step_cache_bytes(bytes_max: usize) -> usize {
     if bytes_max < 1 << 20 { 0 } else { (bytes_max / 16 / STEP_CACHES).min(1 << 20) }
 }

@@ -2,7 +2,7 @@
 //!
 //! [`Replicas`] owns the table of open replicas and the parts in its fields, each of which has private state. Its own
 //! methods are those that span several of these. Four more types in this module are built on it, and belong to their
-//! users: [`Subscriptions`], [`FullDiskRemedies`], and the tasks [`FailureReporter`] and [`BatchComparer`].
+//! users: [`FetchSubscriptions`], [`FullDiskRemedies`], and the tasks [`FailureReporter`] and [`RetryComparer`].
 //!
 //! *Who may borrow the table* with [`Replicas::table`], [`Replicas::table_mut`] and [`Replicas::update`]: the parts
 //! that drive replicas, which are `assign`, `lead`, `follow` and `logs`, because they change roles and logs, often many in
@@ -55,13 +55,13 @@ use super::remote::Remote;
 
 pub(super) use damage::Missing;
 pub(super) use failures::FailureReporter;
-pub(super) use produce::{BatchComparer, EnlistRequest, WaitPurpose};
+pub(super) use produce::{EnlistRequest, ReplicationWaitPurpose, RetryComparer};
 pub(super) use readers::FollowerReaders;
-pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, PlannedRead, RefusalBackoff, Role};
+pub(super) use replica::{BeginOffset, Following, Leading, LocalReplica, PlannedRead, Role, SessionRetryBackoff};
 pub(super) use space::FullDiskRemedies;
 pub(super) use state::TruncationStage;
 pub(super) use steps::{LeaderTiering, TierStep};
-pub(super) use subscriptions::Subscriptions;
+pub(super) use subscriptions::FetchSubscriptions;
 pub(super) use table::Table;
 pub(super) use tiers::continues;
 pub(super) use transactions::EnlistGuard;
@@ -75,7 +75,7 @@ pub(crate) struct Replicas {
     failures: failures::FailuresToReport,
     pub(super) damage: damage::DamagedLogs,
     pub(super) produces: produce::Produces,
-    watches: watch::Watches,
+    offset_waiters: watch::OffsetWaiters,
     pub(super) log_memory: log_memory::LogMemory,
     pub(super) remote: Remote,
     /// Changes of tiers for the controller, each with the task that waits for its answer.
@@ -85,7 +85,7 @@ pub(crate) struct Replicas {
     /// Whether the list of partitions in the shard's metrics must be rebuilt.
     is_metrics_list_outdated: Cell<bool>,
     /// Wakes the leaders' timer. Notify it when a produce has begun to wait, or when a follower may lag.
-    pub(super) leader_timer_wanted: Notify,
+    pub(super) leader_timer_wake_up: Notify,
     /// ISR changes for the controller.
     pub(super) proposals: Outbox<IsrProposal>,
     /// Notified when this shard may have begun or stopped leading partitions.
@@ -102,13 +102,13 @@ impl Replicas {
             states,
             failures: Default::default(),
             damage: Default::default(),
-            watches: Default::default(),
-            remote: Remote::new(cx.clone(), log_memory.tier_bytes_max()),
+            offset_waiters: Default::default(),
+            remote: Remote::new(cx.clone(), log_memory.remote_store_bytes_max()),
             tier_commits: Outbox::default(),
             log_memory,
             effects: Cell::default(),
             is_metrics_list_outdated: Cell::new(false),
-            leader_timer_wanted: Notify::default(),
+            leader_timer_wake_up: Notify::default(),
             proposals: Outbox::default(),
             leaderships_changed: Notify::default(),
             cx,
@@ -136,7 +136,7 @@ impl Replicas {
     /// Takes a replica out of the table. The caller ends its role.
     pub(super) fn remove(&self, id: PartitionId) -> Option<LocalReplica> {
         let mut replica = self.table_mut().remove(id)?;
-        self.log_memory.forget_tail(&mut replica);
+        self.log_memory.subtract_tail_memory(&mut replica);
         self.on_list_changed();
         Some(replica)
     }
@@ -200,8 +200,8 @@ impl Replicas {
     }
 
     /// Returns the partition's leader if this shard leads it in `leader_epoch`, whether or not it serves clients.
-    pub(super) fn leader_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<Ref<'_, Leader>> {
-        Ref::filter_map(self.table(), |table| table.leader_in(id, leader_epoch)).ok()
+    pub(super) fn leader_in_epoch(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<Ref<'_, Leader>> {
+        Ref::filter_map(self.table(), |table| table.leader_in_epoch(id, leader_epoch)).ok()
     }
 
     /// Whether this shard leads any partition that another in-sync replica could take over.
@@ -212,7 +212,7 @@ impl Replicas {
 
     /// Plans a read of those `offsets` that a led partition has not deleted, whether they are committed or not. Returns
     /// the read's first offset with the read, or `None` if no offset is left.
-    pub(super) fn plan_replay(
+    pub(super) fn plan_uncommitted_read(
         &self,
         id: PartitionId,
         offsets: Range<i64>,

@@ -40,7 +40,7 @@ use super::age_clock::AgeClock;
 use super::context::Context;
 use super::logs::Logs;
 use super::replicas::Replicas;
-use access::Access;
+use access::StoreAccess;
 use job::Job;
 use lanes::Lanes;
 
@@ -56,11 +56,11 @@ pub(super) struct Tiering {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
-    access: Access,
+    access: StoreAccess,
     clock: RefCell<AgeClock>,
     lanes: Lanes,
-    /// For each inherited topic, whether this cluster has written a manifest of it. Each check of all partitions clears this
-    /// cache.
+    /// For each topic whose objects an earlier cluster may have written, whether this cluster has written any of its
+    /// current manifests. This is a cache, which is cleared before each regular check of all partitions.
     written_topics: RefCell<BTreeMap<TopicId, bool>>,
     /// When the store failed to answer a check before an eviction, unless one has succeeded since.
     unreadable_at: Cell<Option<Monotonic>>,
@@ -73,7 +73,7 @@ impl Tiering {
     pub(super) fn start(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) {
         let rt = cx.rt.clone();
         let tiering = Rc::new(Tiering {
-            access: Access::new(cx.clone(), replicas.clone()),
+            access: StoreAccess::new(cx.clone(), replicas.clone()),
             cx,
             replicas,
             logs,
@@ -88,11 +88,11 @@ impl Tiering {
         tiering.start_lanes();
         tiering.start_scrubbers();
         if tiering.cx.id.0 == 0 {
-            rt.spawn(tiering.clone().repeat("use the store", async |it: &Tiering| it.identify_store().await));
-            let mut schedule = signs::SignSchedule { signed_at: rt.now(), checked_term_id: None };
-            let sign = async move |it: &Tiering| it.keep_signed(&mut schedule).await;
+            rt.spawn(tiering.clone().repeat("use the store", async |it: &Tiering| it.check_store_identity().await));
+            let mut schedule = signs::SignOfLifeSchedule { last_regular_sign_at: rt.now(), checked_term_id: None };
+            let sign = async move |it: &Tiering| it.renew_sign_of_life(&mut schedule).await;
             rt.spawn(tiering.clone().repeat("write to the store", sign));
-            let mut leftovers = leftovers::Leftovers::default();
+            let mut leftovers = leftovers::PurgeLeftovers::default();
             let purge = async move |it: &Tiering| it.purge_all(&mut leftovers).await;
             rt.spawn(tiering.clone().repeat("remove the objects of a deleted topic", purge));
         }
@@ -101,7 +101,7 @@ impl Tiering {
 
     /// Most pauses are multiples of the task interval, so that one setting speeds up all of them.
     fn intervals(&self, count: u32) -> Duration {
-        self.replicas.remote.interval().saturating_mul(count)
+        self.replicas.remote.task_interval().saturating_mul(count)
     }
 
     /// Pauses that double, from one task interval up to `intervals_max` of them.
@@ -114,10 +114,15 @@ impl Tiering {
         self.clock.borrow_mut().read(self.cx.rt.now(), self.cx.rt.wall_ms())
     }
 
-    /// The latest wall-clock time for which the deletion delay has passed. No time qualifies until removals are allowed, so
-    /// that no sweep or purge is due.
+    /// The current wall-clock time minus the deletion delay: objects that have been unused since then may be removed.
+    /// While removals are not allowed after the broker's start, this returns `i64::MIN`, so that no sweep or purge is
+    /// due.
     fn delayed_ms(&self) -> i64 {
-        if self.access.has_awaited_signs() { self.now_ms().saturating_sub(self.delay_ms()) } else { i64::MIN }
+        if self.access.is_clone_detection_wait_over() {
+            self.now_ms().saturating_sub(self.delay_ms())
+        } else {
+            i64::MIN
+        }
     }
 
     fn delay_ms(&self) -> i64 {
@@ -151,7 +156,7 @@ impl Tiering {
             for some in ids.chunks(CHECKS_AT_ONCE) {
                 stream::iter(some).for_each_concurrent(None, |id| self.check(*id, delayed_ms)).await;
                 stream::iter(some)
-                    .for_each_concurrent(LOGS_MAINTAINED_AT_ONCE, |id| self.logs.finish_chores(*id))
+                    .for_each_concurrent(LOGS_MAINTAINED_AT_ONCE, |id| self.logs.maintain_closed_segments(*id))
                     .await;
                 self.cx.rt.yield_now().await;
             }
@@ -170,7 +175,7 @@ impl Tiering {
         self.update_metrics(id, job.as_ref());
         let Some(job) = job else { return };
         if job.log.lacks_ages {
-            self.logs.date_segments(id);
+            self.logs.request_segment_ages(id);
         }
         job.update_without_store().await;
         self.lanes.queue(&job);

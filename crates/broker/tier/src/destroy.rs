@@ -25,15 +25,16 @@ pub struct Sweep<'a> {
 }
 
 impl Remover<'_> {
-    /// Removes what a purged topic has outside the folders of its partitions: its heads, and the entries of its owners.
+    /// Removes a purged topic's objects outside the folders of its partitions: the heads, which point to its manifests,
+    /// and the objects that register the clusters that have written it.
     pub async fn forget_owners(&self, store: &Store, topic: model::TopicId) -> Result<(), TierError> {
-        self.check_signs()?;
+        self.check_no_clone_sign()?;
         let owners = self.owners();
-        for owner in owners.line().filter(|owner| self.covers(*owner)) {
+        for owner in owners.ancestors_and_self().filter(|owner| self.may_remove_objects_of(*owner)) {
             store.delete_folder(&heads::folder_of(topic, owner)).await?;
         }
-        for entry in owners.entries.iter().filter(|(owner, _)| self.covers(*owner)) {
-            store.delete(&owners.key(*entry)).await?;
+        for entry in owners.owner_parent_pairs.iter().filter(|(owner, _)| self.may_remove_objects_of(*owner)) {
+            store.delete(&owners.pair_object_key(*entry)).await?;
         }
         Ok(())
     }
@@ -75,7 +76,9 @@ impl Sweep<'_> {
     /// Removes the old manifests, and what they have named below the partition's start. The cost follows their number,
     /// and not the length of the history. Only [`Sweep::among`] finds other objects, such as those of failed uploads.
     pub async fn outdated(&self) -> Result<(), TierError> {
-        for owner in self.remover.owners().line().filter(|owner| self.remover.covers(*owner)) {
+        for owner in
+            self.remover.owners().ancestors_and_self().filter(|owner| self.remover.may_remove_objects_of(*owner))
+        {
             self.outdated_of(owner).await?;
         }
         Ok(())
@@ -86,7 +89,7 @@ impl Sweep<'_> {
         let mut from = None;
         loop {
             let (mut manifests, next) = self.folder.heads(owner, from).await?;
-            self.remover.check_listing(&self.folder.path, &manifests)?;
+            self.remover.check_no_clone_objects(&self.folder.path, &manifests)?;
             manifests.retain(|name| was_unused(name, self.ripe) && Some(*name) != Name::of(self.ripe));
             // The oldest goes last, so that a sweep that has failed can be repeated.
             if let Some(last) = manifests.pop() {
@@ -104,8 +107,8 @@ impl Sweep<'_> {
         }
     }
 
-    /// Removes the list `name`, and those of its entries that end above `offset` and whose records were deleted at the GC
-    /// horizon. Each object goes only if it is unused.
+    /// Removes objects whose records retention had deleted by the GC horizon. Walks down from the list object `name`
+    /// through its entries that end above `offset`, and removes each upload and list on the way that is unused.
     async fn below_start(&self, name: Name, offset: i64) -> Result<(), TierError> {
         let start_offset = self.ripe.gc_horizon.start_offset;
         let mut names = Vec::new();
@@ -125,7 +128,7 @@ impl Sweep<'_> {
 
     /// Removes those of `names` that are unused, and returns their number.
     pub async fn among(&self, mut names: Vec<Name>) -> Result<usize, TierError> {
-        self.remover.check_listing(&self.folder.path, &names)?;
+        self.remover.check_no_clone_objects(&self.folder.path, &names)?;
         names.retain(|name| was_unused(name, self.ripe));
         let names = self.folder.unreferenced(names, self.ripe).await?;
         // A leader that mends a tier may take an object back into it.
@@ -169,11 +172,11 @@ impl Folder {
             let mut more = Some(None);
             while let Some(from) = more {
                 let (names, next) =
-                    if by_heads { self.heads(remover.owners().own, from).await? } else { self.names(from).await? };
+                    if by_heads { self.heads(remover.owners().own_id, from).await? } else { self.names(from).await? };
                 if !is_purged().await {
                     return Ok(false);
                 }
-                remover.check_listing(&self.path, &names)?;
+                remover.check_no_clone_objects(&self.path, &names)?;
                 self.remove(names, remover, DeleteReason::TopicDeleted).await?;
                 more = next.map(Some);
             }
@@ -183,7 +186,7 @@ impl Folder {
 
     /// Removes those of the `unused` objects that `remover` allows, and returns their number.
     async fn remove(&self, unused: Vec<Name>, remover: &Remover<'_>, reason: DeleteReason) -> Result<usize, TierError> {
-        let mut names = remover.may_remove(unused)?;
+        let mut names = remover.filter_removable(unused)?;
         let remove = async |name: &Name| {
             let key = format!("{}/{name}", self.path);
             tracing::debug!("destroying records in {key}: {reason}");

@@ -43,9 +43,10 @@ pub struct Found {
 pub enum Scope {
     /// Enough partitions to name the writers.
     Writers,
-    /// All partitions, as far as their heads tell. That is enough to validate a request.
+    /// Reads all partitions, but finds their manifests through their heads (empty objects that are named after
+    /// manifests), and lists only a partition without any. That is enough to validate a request.
     Heads,
-    /// Every name in every partition.
+    /// Lists all objects in the folders of all partitions.
     Objects,
 }
 

@@ -27,7 +27,7 @@ mod tests;
 
 use std::ops::Range;
 
-pub use ancestry::Owners;
+pub use ancestry::FolderOwners;
 pub use cache::ListCache;
 pub use folder::{Folder, Part};
 pub use list::{Ancestor, Entry, List, Location, Origin};
@@ -55,7 +55,8 @@ pub enum TierError {
     /// A part or the index of an upload is missing or damaged.
     #[error("the object {key} is {flaw}")]
     Damaged { key: String, flaw: &'static str, end_offset: i64 },
-    /// A manifest, a volume or a page is missing or damaged. The records may still be there.
+    /// An object that lists uploads (a manifest, a volume or a page) is missing or damaged. The uploaded records
+    /// themselves may still be in the store.
     #[error("the list of uploads {key} is {flaw}")]
     Unlisted { key: String, flaw: &'static str, end_offset: i64 },
     #[error("broker {broker} uses {theirs}, but this one uses {ours}: start all with the same --remote-storage")]

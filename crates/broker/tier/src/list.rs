@@ -59,7 +59,8 @@ pub struct Origin {
     pub tells_descent: bool,
 }
 
-/// An earlier writer of this topic. Only `owner` is set if this partition inherited nothing from it.
+/// A cluster's topic that wrote to this folder before the current writer took over, for example by a restore. Only
+/// `owner` is set if this partition has none of the ancestor's records.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Ancestor {
     #[prost(fixed64, tag = "1")]
@@ -70,7 +71,8 @@ pub struct Ancestor {
     pub topic: String,
     #[prost(int64, tag = "4")]
     pub written_ms: i64,
-    /// The ancestor's uploads belong to this partition up to this offset. Its later ones are another history.
+    /// The records that this partition has taken over from the ancestor end at this offset. What the ancestor has
+    /// uploaded beyond it is not part of this partition.
     #[prost(int64, tag = "5")]
     pub end_offset: i64,
 }

@@ -12,13 +12,13 @@ use std::cmp::Reverse;
 use metadata::image::{Image, Tier};
 
 use crate::retain::Limits;
-use crate::{Attempt, Entry, Folder, Kind, List, Name, Offsets, Owners, TierError, intact};
+use crate::{Attempt, Entry, Folder, FolderOwners, Kind, List, Name, Offsets, TierError, intact};
 
 pub struct Relister<'a> {
     pub folder: &'a Folder,
     pub tier: &'a Tier,
     pub image: &'a Image,
-    pub owners: &'a Owners,
+    pub owners: &'a FolderOwners,
     /// Total retention. The original of an old backup has removed the uploads that it drops.
     pub limits: Limits,
     /// The size of the records after the tier's end.
@@ -132,7 +132,7 @@ impl Relister<'_> {
     async fn equivalents(&self, wanted: Name) -> Result<Vec<Name>, TierError> {
         let mut names = self.folder.names_ending_at(wanted.end_offset).await?;
         let is_exact = |name: &Name| name.attempt.random == wanted.attempt.random;
-        let is_own = |name: &Name| name.attempt.owner == self.owners.own;
+        let is_own = |name: &Name| name.attempt.owner == self.owners.own_id;
         let Attempt { owner, number, .. } = names.iter().find(|name| is_exact(name)).unwrap_or(&wanted).attempt;
         // The page of a failed attempt names uploads that no leader has checked.
         names.retain(|name| name.kind == Kind::Upload || is_exact(name) || name.attempt.number > number);
@@ -158,6 +158,7 @@ impl Relister<'_> {
     fn is_of_this_history(&self, name: &Name, later_owner: u64) -> bool {
         let owner = name.attempt.owner;
         let is_inherited = self.tier.forks.iter().any(|fork| fork.owner == owner && name.end_offset <= fork.end_offset);
-        (is_inherited || [self.owners.own, later_owner].contains(&owner)) && !self.owners.is_of_twin(self.image, name)
+        (is_inherited || [self.owners.own_id, later_owner].contains(&owner))
+            && !self.owners.is_written_by_clone(self.image, name)
     }
 }

@@ -9,72 +9,78 @@ use std::sync::Arc;
 
 use metadata::image::Image;
 
-use crate::ancestry::Kinship;
-use crate::{Name, Owners, Signs, TierError};
+use crate::ancestry::WriterKinship;
+use crate::{FolderOwners, Name, Signs, TierError};
 
-/// What the store and the metadata say about this cluster's right to remove the objects of one topic.
+/// Decides which unused objects of one topic this cluster may remove from the remote store.
 pub struct Remover<'a> {
-    owners: Owners,
+    owners: FolderOwners,
     signs: Signs,
-    /// The topic's config `remote.log.delete.inherited`.
+    /// Whether this cluster may also remove objects written by the clusters that it descends from (the topic's config
+    /// `remote.log.delete.inherited`).
     deletes_inherited: bool,
     current_image: Box<dyn Fn() -> Arc<Image> + 'a>,
-    has_kept_inherited: Cell<bool>,
+    has_spared_ancestor_objects: Cell<bool>,
 }
 
 impl<'a> Remover<'a> {
-    /// `current_image` is called for each decision, because the metadata must be at least as new as the listed objects:
-    /// an object from a later change of the metadata would look like a clone's.
+    /// `current_image` returns the latest metadata, and is called anew for each decision. With older metadata, an
+    /// object that this cluster has written since then would be mistaken for one written by a clone of the cluster.
     pub fn new(
-        owners: Owners,
+        owners: FolderOwners,
         signs: Signs,
         deletes_inherited: bool,
         current_image: impl Fn() -> Arc<Image> + 'a,
     ) -> Remover<'a> {
         let current_image = Box::new(current_image);
-        Remover { owners, signs, deletes_inherited, current_image, has_kept_inherited: Cell::new(false) }
+        Remover { owners, signs, deletes_inherited, current_image, has_spared_ancestor_objects: Cell::new(false) }
     }
 
-    /// Whether an unused object has stayed only because the topic lacks `remote.log.delete.inherited`.
-    pub fn has_kept_inherited(&self) -> bool {
-        self.has_kept_inherited.get()
+    /// Whether an unused object was left in the store only because an ancestor of this cluster has written it, and the
+    /// topic does not have `remote.log.delete.inherited=true`.
+    pub fn has_spared_ancestor_objects(&self) -> bool {
+        self.has_spared_ancestor_objects.get()
     }
 
-    pub(crate) fn owners(&self) -> &Owners {
+    pub(crate) fn owners(&self) -> &FolderOwners {
         &self.owners
     }
 
-    /// Whether the objects of `owner` are this cluster's to remove.
-    pub(crate) fn covers(&self, owner: u64) -> bool {
+    /// Whether this cluster may remove the objects written by the cluster with the id `owner`.
+    pub(crate) fn may_remove_objects_of(&self, owner: u64) -> bool {
         match self.owners.kinship(owner) {
-            Kinship::Own => true,
-            Kinship::Ancestor => self.deletes_inherited,
-            Kinship::Other => false,
+            WriterKinship::Own => true,
+            WriterKinship::Ancestor => self.deletes_inherited,
+            WriterKinship::Other => false,
         }
     }
 
-    /// Returns those of the `unused` objects that this cluster may remove. Fails if there are any, but a clone has left a
-    /// sign.
-    pub(crate) fn may_remove(&self, mut unused: Vec<Name>) -> Result<Vec<Name>, TierError> {
-        for kept in unused.extract_if(.., |name| !self.covers(name.attempt.owner)) {
-            self.has_kept_inherited.update(|has| has || self.owners.kinship(kept.attempt.owner) == Kinship::Ancestor);
+    /// Returns those of the `unused` objects that this cluster may remove. Fails instead if there are such objects, but
+    /// a clone of this cluster has left a sign of life in the store and so may still need them.
+    pub(crate) fn filter_removable(&self, mut unused: Vec<Name>) -> Result<Vec<Name>, TierError> {
+        for kept in unused.extract_if(.., |name| !self.may_remove_objects_of(name.attempt.owner)) {
+            self.has_spared_ancestor_objects
+                .update(|has| has || self.owners.kinship(kept.attempt.owner) == WriterKinship::Ancestor);
         }
         if !unused.is_empty() {
-            self.check_signs()?;
+            self.check_no_clone_sign()?;
         }
         Ok(unused)
     }
 
-    /// Fails if a clone has left a sign. No topic config overrides this check, because a clone has the same configs.
-    pub(crate) fn check_signs(&self) -> Result<(), TierError> {
+    /// Fails if a clone of this cluster has left a sign of life in the store. No topic config overrides this check,
+    /// because a clone has the same configs as its original.
+    pub(crate) fn check_no_clone_sign(&self) -> Result<(), TierError> {
         self.signs.check(&(self.current_image)())
     }
 
-    /// Fails if a clone has written any of the objects that were listed in the folder at `path`, used or not. With
-    /// `remote.log.delete.inherited`, an operator says that the clone is gone.
-    pub(crate) fn check_listing(&self, path: &str, names: &[Name]) -> Result<(), TierError> {
+    /// Fails if a clone of this cluster has written any of the objects `names`, which were listed in the folder at
+    /// `path`. The check is skipped with `remote.log.delete.inherited=true`, by which an operator says that the clone
+    /// is gone.
+    pub(crate) fn check_no_clone_objects(&self, path: &str, names: &[Name]) -> Result<(), TierError> {
         let image = (self.current_image)();
-        let of_twin = names.iter().find(|name| !self.deletes_inherited && self.owners.is_of_twin(&image, name));
+        let of_twin =
+            names.iter().find(|name| !self.deletes_inherited && self.owners.is_written_by_clone(&image, name));
         of_twin.map_or(Ok(()), |name| Err(TierError::Shared(format!("{path}/{name}"))))
     }
 }
@@ -96,7 +102,7 @@ mod tests {
     fn remover(deletes_inherited: bool, signs: Signs) -> Remover<'static> {
         let parents = [(PARENT, GRANDPARENT), (OWN, PARENT), (SIBLING, PARENT), (CHILD, OWN)];
         let entries = (GRANDPARENT..=CHILD).map(|owner| (owner, owner)).chain(parents).collect();
-        Remover::new(Owners::new(String::new(), OWN, entries), signs, deletes_inherited, || {
+        Remover::new(FolderOwners::new(String::new(), OWN, entries), signs, deletes_inherited, || {
             Arc::new(Image::empty("ours", []))
         })
     }
@@ -119,9 +125,9 @@ mod tests {
         for (owner, goes_by_default, goes_if_adopted) in table {
             for (deletes_inherited, goes) in [(false, goes_by_default), (true, goes_if_adopted)] {
                 let remover = remover(deletes_inherited, Signs::default());
-                let allowed = remover.may_remove(vec![object(owner, (0, 0))]).unwrap();
+                let allowed = remover.filter_removable(vec![object(owner, (0, 0))]).unwrap();
                 assert_eq!(!allowed.is_empty(), goes, "owner {owner}, config {deletes_inherited}");
-                assert_eq!(remover.has_kept_inherited(), !goes && goes_if_adopted, "owner {owner}");
+                assert_eq!(remover.has_spared_ancestor_objects(), !goes && goes_if_adopted, "owner {owner}");
             }
         }
     }
@@ -129,13 +135,16 @@ mod tests {
     #[test]
     fn the_config_overrides_a_clones_object_but_not_its_sign() {
         let listing = [object(OWN, (0, 0)), object(OWN, CLONES_CHANGE)];
-        assert!(matches!(remover(false, Signs::default()).check_listing("", &listing), Err(TierError::Shared(_))));
-        assert!(remover(true, Signs::default()).check_listing("", &listing).is_ok());
+        assert!(matches!(
+            remover(false, Signs::default()).check_no_clone_objects("", &listing),
+            Err(TierError::Shared(_))
+        ));
+        assert!(remover(true, Signs::default()).check_no_clone_objects("", &listing).is_ok());
 
         let mut signs = Signs::default();
         signs.change_ids.push(CLONES_CHANGE);
         let remover = remover(true, signs);
-        assert!(matches!(remover.may_remove(vec![listing[0]]), Err(TierError::Twin(_))));
-        assert!(remover.may_remove(vec![object(SIBLING, (0, 0))]).unwrap().is_empty());
+        assert!(matches!(remover.filter_removable(vec![listing[0]]), Err(TierError::Twin(_))));
+        assert!(remover.filter_removable(vec![object(SIBLING, (0, 0))]).unwrap().is_empty());
     }
 }

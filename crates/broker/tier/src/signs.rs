@@ -18,7 +18,8 @@ use crate::TierError;
 #[derive(Default)]
 pub struct Signs {
     folder: String,
-    /// For each sign, the change of the metadata that it is named after ([`metadata::image::History::last_change_id`]).
+    /// For each sign of life in the store, the id of the metadata change that the sign is named after
+    /// ([`metadata::image::History::last_change_id`]).
     pub(crate) change_ids: Vec<(u32, u64)>,
 }
 
@@ -38,8 +39,9 @@ impl Signs {
         foreign.map_or(Ok(()), |change_id| Err(TierError::Twin(self.key(*change_id))))
     }
 
-    /// Whether this cluster should replace a sign now, before further terms make it look like another cluster's.
-    pub fn is_any_fading(&self, image: &Image) -> bool {
+    /// Whether the metadata will soon forget the raft term that one of the signs of life is named after. The sign must
+    /// be replaced before then, or this cluster would mistake its own sign for a clone's.
+    pub fn is_any_nearly_forgotten(&self, image: &Image) -> bool {
         self.change_ids.iter().any(|change_id| image.history().is_fading(*change_id))
     }
 

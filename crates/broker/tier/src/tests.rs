@@ -104,9 +104,9 @@ impl Rig {
         self.tier = self.attempt(0).await;
     }
 
-    async fn owners(&self) -> Owners {
+    async fn owners(&self) -> FolderOwners {
         let parents = Name::of(&self.tier).map(|name| name.attempt.owner).into_iter().collect();
-        Owners::enter_as(&self.folder.store, topic(), owner(&self.image, topic()), parents).await.unwrap()
+        FolderOwners::register_as(&self.folder.store, topic(), owner(&self.image, topic()), parents).await.unwrap()
     }
 
     async fn restore(&self, cluster: &str, allows_missing: bool) -> Result<Found, TierError> {

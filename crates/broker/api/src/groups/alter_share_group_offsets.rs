@@ -47,7 +47,7 @@ pub(crate) async fn run(
 async fn alter(broker: &Broker, group_id: &GroupId, offsets: Vec<(PartitionId, i64)>) -> Result<(), Refusal> {
     check_share_level(broker)?;
     let queries = offsets.iter().map(|&(id, offset)| (id, StartQuery::Reset { offset }));
-    let starts = broker.shard.find_starts(FindStarts(queries.collect())).await;
+    let starts = broker.shard.find_share_starts(FindStarts(queries.collect())).await;
     let id = group_id.clone();
     let set = ask_with_image::<kind::AlterShareOffsets>(broker, group_id, move |groups, image, _, ticket, effects| {
         groups.alter_share_offsets(ticket, &id, &offsets, &starts, &Topics::of(image), effects);

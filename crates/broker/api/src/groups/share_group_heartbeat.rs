@@ -36,12 +36,12 @@ async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest)
     let ShareBeat { beat, withheld } = send(context, request.clone(), read_config(), Starts::new()).await?;
     // Wait for the latest metadata. An application may set `earliest` through another broker and join at once, and a
     // start offset that follows the outdated config would skip records.
-    if withheld.is_empty() || !broker.shard.cx.await_current().await {
+    if withheld.is_empty() || !broker.shard.cx.await_current_metadata().await {
         return Ok(beat);
     }
     let config = read_config();
     let query = StartQuery::First { first_offset: config.first_offset, reads_committed: config.reads_committed };
-    let starts = broker.shard.find_starts(FindStarts(withheld.into_iter().map(|id| (id, query)).collect())).await;
+    let starts = broker.shard.find_share_starts(FindStarts(withheld.into_iter().map(|id| (id, query)).collect())).await;
     if starts.is_empty() {
         return Ok(beat);
     }

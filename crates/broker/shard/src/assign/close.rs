@@ -62,7 +62,8 @@ impl Assigner {
         }
         self.replicas.states.forget_failure(id);
         self.replicas.damage.forget(id).await;
-        let (dir, mut replica) = (self.logs.dir_of(id), self.replicas.remove(id));
+        let dir = self.logs.dir_of(id);
+        let mut replica = self.replicas.remove(id);
         if let Some(replica) = &mut replica {
             self.replicas.update(|_, effects| replica.role.resign(id, AckError::NotLeader, effects));
         }
@@ -74,9 +75,10 @@ impl Assigner {
         }
         if let Some(LocalReplica { log, at_work, .. }) = replica {
             at_work.emptied().await;
-            // A deleted topic's id is never used again.
+            // Remember the replica's journal entries, so that they are not replayed if the partition returns to this
+            // directory. A deleted topic cannot return, because its id is never used again.
             if why != Gone::TopicDeleted {
-                dir.on_departed(id, log.last_journalled());
+                dir.on_replica_departed(id, log.last_journalled());
             }
         }
         self.backlog.borrow_mut().retire(Retiree { dir, topic: topic.clone(), id, disposal });

@@ -27,7 +27,7 @@ impl Assigner {
     pub(crate) async fn pause(&self, id: PartitionId) -> Option<Paused> {
         let _one_at_a_time = self.assigning.lock().await;
         let image = self.cx.image();
-        self.replicas.states.set_paused(id, true);
+        self.replicas.states.set_following_paused(id, true);
         self.followers.follow_on_stream(&image, None, id);
         let has_followed = !self.followers.arrived.borrow().contains_key(&id);
         Some(if has_followed { Paused::In(image.partition(id)?.leader_epoch) } else { Paused::BeforeFollowing })
@@ -35,7 +35,7 @@ impl Assigner {
 
     pub(crate) async fn resume(&self, id: PartitionId) {
         let _one_at_a_time = self.lock_to_open().await;
-        self.replicas.states.set_paused(id, false);
+        self.replicas.states.set_following_paused(id, false);
         let Some(topic) = self.cx.image().topic(id.topic_id).cloned() else { return };
         let place = self.logs.dirs.place_of(id);
         if self.replicas.table().get(id).is_some_and(|replica| !place.is_ok_and(|dir| dir.holds(replica))) {

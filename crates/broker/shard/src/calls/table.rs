@@ -69,7 +69,7 @@ calls! {
     LoadProgress((PartitionId, LoadProgress)) -> Result<Loaded, ProgressError> = serve_load, since 10;
     StoreProgress((PartitionId, Vec<StoreProgress>)) -> Option<Stored> = serve_store, since 10;
     LogOffsets(Vec<PartitionId>) -> LogOffsets = serve_offsets, since 10;
-    FindStarts(FindStarts) -> Starts = serve_starts, since 11;
+    FindStarts(FindStarts) -> Starts = serve_share_starts, since 11;
 }
 
 impl Question {

@@ -12,7 +12,7 @@ use records::batch::{BatchBuilder, NewRecord};
 
 use super::machine::{Effects, Event, Machine};
 use super::{Coordinator, Coordinators, State};
-use crate::replicas::WaitPurpose;
+use crate::replicas::ReplicationWaitPurpose;
 
 /// How often a batch that was not replicated in time is looked at again.
 const LATE_PAUSE: Duration = Duration::from_millis(100);
@@ -64,8 +64,12 @@ impl<M: Machine> Coordinator<M> {
         if after == 0 || self.high_watermark(all).is_some_and(|high_watermark| high_watermark >= after) {
             return caller.reply::<M::Call>(Ok(response));
         }
-        let replicated =
-            all.replicas.until_replicated(self.partition, self.leader_epoch, after, WaitPurpose::ShowEarlierWrites);
+        let replicated = all.replicas.until_replicated(
+            self.partition,
+            self.leader_epoch,
+            after,
+            ReplicationWaitPurpose::ShowEarlierWrites,
+        );
         all.cx.rt.spawn(async move {
             caller.reply::<M::Call>(match replicated.await {
                 Ok(()) => Ok(response),
@@ -112,9 +116,14 @@ impl<M: Machine> Coordinator<M> {
     }
 
     fn await_replicas(self: &Rc<Self>, all: &Rc<Coordinators<M>>, id: WriteId, end_offset: i64) {
-        let purpose = if M::HAS_PRODUCERS { WaitPurpose::AckWriteInSeries } else { WaitPurpose::AckSingleWrite };
+        let purpose = if M::HAS_PRODUCERS {
+            ReplicationWaitPurpose::AckWriteInSeries
+        } else {
+            ReplicationWaitPurpose::AckSingleWrite
+        };
         let replicated = all.replicas.until_replicated(self.partition, self.leader_epoch, end_offset, purpose);
-        let (this, all) = (self.clone(), all.clone());
+        let this = self.clone();
+        let all = all.clone();
         all.clone().cx.rt.spawn(async move {
             let is_early = M::HAS_PRODUCERS && all.cx.config.injected.answer_commits_early;
             let Err(error) = (if is_early { Ok(()) } else { replicated.await }) else {
@@ -134,7 +143,12 @@ impl<M: Machine> Coordinator<M> {
         while let Some(offset) = awaited() {
             if all
                 .replicas
-                .until_replicated(self.partition, self.leader_epoch, offset + 1, WaitPurpose::ShowEarlierWrites)
+                .until_replicated(
+                    self.partition,
+                    self.leader_epoch,
+                    offset + 1,
+                    ReplicationWaitPurpose::ShowEarlierWrites,
+                )
                 .await
                 .is_err()
             {

@@ -100,7 +100,7 @@ impl<M: Machine> Coordinator<M> {
             let Some(log_end) = self.of_leader(coordinators, |leader| leader.offsets().log_end().0) else {
                 return Ok(None);
             };
-            let planned = coordinators.replicas.plan_replay(self.partition, offset..log_end, READ_BYTES);
+            let planned = coordinators.replicas.plan_uncommitted_read(self.partition, offset..log_end, READ_BYTES);
             let Some((start_offset, planned)) = planned.map_err(|error| error.to_string())? else { break };
             offset = start_offset;
             let read = planned.execute().await.map_err(|error| {
@@ -115,7 +115,7 @@ impl<M: Machine> Coordinator<M> {
             coordinators.cx.rt.yield_now().await;
         }
         loop {
-            match coordinators.replicas.leader_in(self.partition, self.leader_epoch) {
+            match coordinators.replicas.leader_in_epoch(self.partition, self.leader_epoch) {
                 None => return Ok(None),
                 Some(leader) if leader.has_committed_earlier_epochs() => break,
                 Some(_) => {}

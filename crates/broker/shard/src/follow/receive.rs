@@ -23,7 +23,7 @@ use storage::producers::SnapshotError;
 
 use crate::follow::send::follower_on;
 use crate::follow::{Followers, Truncation};
-use crate::replicas::{RefusalBackoff, Table};
+use crate::replicas::{SessionRetryBackoff, Table};
 use crate::streams::StreamToLeader;
 
 type Spans = SmallVec<[BatchSpan; 8]>;
@@ -146,12 +146,14 @@ impl Followers {
         let Some(following) = follower_on(&mut replica.role, stream) else { return };
         self.cx.metrics.replication_error();
         following.end_session();
-        let Some(pause) = following.refusal_backoff.begin_pause() else { return };
-        if following.refusal_backoff.is_first() {
-            let (name, leader) = (self.cx.name_of(id), stream.key.leader.0);
+        let Some(pause) = following.session_retry_backoff.begin_pause() else { return };
+        if following.session_retry_backoff.is_first() {
+            let name = self.cx.name_of(id);
+            let leader = stream.key.leader.0;
             tracing::warn!("{name}: broker {leader}, its leader, sent invalid data, which is fetched again: {fault}");
         }
-        let (followers, stream) = (self.clone(), stream.clone());
+        let followers = self.clone();
+        let stream = stream.clone();
         self.cx.rt.spawn(async move {
             followers.cx.rt.sleep(pause).await;
             let table = &mut *followers.replicas.table_mut();
@@ -229,11 +231,11 @@ impl Followers {
                 let begin = EpochChange::Begin { epoch: span.leader_epoch, start_offset: span.base_offset };
                 replica.dir.cycles.add_epochs(replica.dir.recovery.note_epoch(id, begin));
             }
-            let appended = match replica.dir.is_at_limit() && self.logs.full_disks.may_pause(id) && !batches.is_empty()
-            {
-                true => Err(FollowError::Append(AppendError::NoSpace)),
-                false => replica.log.append_as_follower(&entry.records, self.cx.rt.cached_wall_ms(now)),
-            };
+            let appended =
+                match replica.dir.is_at_limit() && self.logs.full_disk_remedies.may_pause(id) && !batches.is_empty() {
+                    true => Err(FollowError::Append(AppendError::NoSpace)),
+                    false => replica.log.append_as_follower(&entry.records, self.cx.rt.cached_wall_ms(now)),
+                };
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
             if self.cx.config.injected.acknowledge_unflushed {
                 following.queue_ack(id);
@@ -242,7 +244,7 @@ impl Followers {
             let following = follower_on(&mut replica.role, stream).expect("it followed just now");
             match appended {
                 Ok(_) => {
-                    following.refusal_backoff = RefusalBackoff::default();
+                    following.session_retry_backoff = SessionRetryBackoff::default();
                     self.cx.metrics.replicated_in(entry.records.len());
                 }
                 Err(FollowError::Append(AppendError::Offline)) => following.leave(id),

@@ -79,7 +79,7 @@ impl Followers {
                     let reassigned_epoch = self.cx.image().partition(id).map(|partition| partition.reassigned_epoch);
                     following.end_session();
                     // The pause's timer misses a replica whose log is being replaced, or whose stream has changed.
-                    following.refusal_backoff.end_pause();
+                    following.session_retry_backoff.end_pause();
                     let highest = self.highest_session.get();
                     match following.follower.open(replica.log.epochs(), reassigned_epoch.unwrap_or_default(), highest) {
                         Effect::Ask(request) => {

@@ -17,7 +17,7 @@ use crate::replicas::{LocalReplica, Role};
 
 /// How long a stopping shard waits for its followers to truncate their logs. The wait is short because their leaders
 /// may be stopping too, and never answer.
-const STOP_WAIT_MAX: Duration = Duration::from_secs(2);
+const TRUNCATION_WAIT_AT_STOP: Duration = Duration::from_secs(2);
 
 impl Followers {
     /// Call this for each change of a partition's metadata, also on its leader.
@@ -29,11 +29,11 @@ impl Followers {
         replica.handovers.on_metadata(partition.leader_epoch, partition.leader.and_then(process), in_sync);
     }
 
-    /// Waits, in a stopping shard, until former leaders have truncated the records that they could not replicate. A
-    /// restart would lose the proof that these records were never committed, so they would be set aside, and alarm the
-    /// operator.
+    /// Waits, before the shard stops, until followers that used to lead have truncated the records that they could not
+    /// replicate. The proof that those records were never committed is only in memory. After a restart, the broker
+    /// would have to set them aside as possibly lost data, and alert the operator.
     pub(crate) async fn await_truncations(&self, deadline: Monotonic) {
-        let deadline = deadline.min(self.cx.rt.now().after(STOP_WAIT_MAX));
+        let deadline = deadline.min(self.cx.rt.now().after(TRUNCATION_WAIT_AT_STOP));
         let mut backoff = limits::TRUNCATE_BACKOFF;
         while self.cx.rt.now() < deadline && self.replicas.table().iter().any(may_have_uncommitted_tail) {
             self.cx.rt.sleep(backoff.pause()).await;

@@ -58,7 +58,7 @@ impl Followers {
     /// Starts a truncation. When it ends, the follower requests the next replication session.
     pub(crate) fn truncate(self: &Rc<Self>, id: PartitionId, truncation: Truncation) {
         let number = self.truncations.next_number.replace(self.truncations.next_number.get() + 1);
-        let before = self.replicas.states.set_truncation(id, Some(TruncationStage::Waits(number)));
+        let before = self.replicas.states.set_truncation_stage(id, Some(TruncationStage::Waits(number)));
         assert_eq!(before, None, "{id:?} is being truncated already");
         assert!(self.replicas.is_open(id), "only an open log is truncated");
         let followers = self.clone();
@@ -67,7 +67,7 @@ impl Followers {
                 Truncation::To(to) => followers.truncate_to(id, number, to).await,
                 // It was cancelled before this task first ran.
                 Truncation::BeginAt(_)
-                    if followers.replicas.states.truncation(id) != Some(TruncationStage::Waits(number)) =>
+                    if followers.replicas.states.truncation_stage(id) != Some(TruncationStage::Waits(number)) =>
                 {
                     Ok(None)
                 }
@@ -83,7 +83,7 @@ impl Followers {
     }
 
     fn forget_truncation(&self, id: PartitionId) {
-        self.replicas.states.set_truncation(id, None);
+        self.replicas.states.set_truncation_stage(id, None);
     }
 
     fn end_truncation(&self, id: PartitionId) {
@@ -97,11 +97,11 @@ impl Followers {
     /// Cancels the partition's truncation, or waits for it to finish if it cannot be cancelled any more.
     pub(crate) async fn cancel_truncation(&self, id: PartitionId) {
         loop {
-            match self.replicas.states.truncation(id) {
+            match self.replicas.states.truncation_stage(id) {
                 None => return,
                 Some(TruncationStage::Waits(_)) => return self.forget_truncation(id),
                 Some(TruncationStage::HasBegun | TruncationStage::IsAwaited) => {
-                    _ = self.replicas.states.set_truncation(id, Some(TruncationStage::IsAwaited))
+                    _ = self.replicas.states.set_truncation_stage(id, Some(TruncationStage::IsAwaited))
                 }
             }
             self.truncations.over.next().await;
@@ -124,7 +124,7 @@ impl Followers {
     /// A truncation waits for space only while no other task waits for it: that task may delete a topic, which frees
     /// the space.
     fn may_wait(&self, id: PartitionId) -> bool {
-        self.replicas.states.truncation(id) == Some(TruncationStage::HasBegun)
+        self.replicas.states.truncation_stage(id) == Some(TruncationStage::HasBegun)
     }
 
     /// Executes a truncation, and repeats each step after disk errors such as a full disk.
@@ -139,7 +139,7 @@ impl Followers {
         if plan.is_some() {
             dir.save_checkpoint(&may_wait).await?;
             let journalled = self.replicas.table().get(id).map_or(0, |replica| replica.log.last_journalled());
-            dir.forget_journalled(journalled).await?;
+            dir.prevent_replay_through(journalled).await?;
         }
         let lsn = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: to.0 });
         dir.make_epochs_durable(lsn, &may_wait).await?;
@@ -178,14 +178,14 @@ impl Followers {
         loop {
             {
                 let table = &mut *self.replicas.table_mut();
-                if self.replicas.states.truncation(id) != Some(TruncationStage::Waits(number)) {
+                if self.replicas.states.truncation_stage(id) != Some(TruncationStage::Waits(number)) {
                     return Ok(None);
                 }
                 let replica = table.get_mut(id).ok_or_else(|| NotOpened::Failed("it is gone".into()))?;
                 let tail = self.tail_of(replica, to);
                 match replica.log.truncate_plan(to.0, tail, self.cx.rt.wall_ms()) {
                     Ok(plan) => {
-                        self.replicas.states.set_truncation(id, Some(TruncationStage::HasBegun));
+                        self.replicas.states.set_truncation_stage(id, Some(TruncationStage::HasBegun));
                         replica.dir.recovery.note(id, lowered(replica.checkpoint(), to.0));
                         return Ok(Some((plan, replica.at_work.enter())));
                     }
@@ -225,13 +225,13 @@ impl Followers {
             following.follower.on_truncated(LogEndOffset(end));
         }
         replica.update_metrics();
-        self.replicas.log_memory.count_tail(replica);
+        self.replicas.log_memory.recount_tail_memory(replica);
         replica.dir.recovery.on_moved();
         Ok(())
     }
 
     async fn begin_at(&self, id: PartitionId, at: LogStartOffset) -> Result<(), NotOpened> {
-        self.replicas.states.set_truncation(id, Some(TruncationStage::HasBegun));
+        self.replicas.states.set_truncation_stage(id, Some(TruncationStage::HasBegun));
         let Some(disposal) = self.replicas.table().get(id).map(|replica| self.disposal_of(replica, at)) else {
             return Ok(());
         };
@@ -282,7 +282,8 @@ impl Followers {
         let Some(replica) = self.replicas.remove(id) else { return Ok(()) };
         let LocalReplica { dir, mut role, log, metrics, at_work, .. } = replica;
         at_work.emptied().await;
-        let (path, journalled) = (log.dir().to_owned(), log.last_journalled());
+        let path = log.dir().to_owned();
+        let journalled = log.last_journalled();
         // Until they are set aside, a crash must not make the records look deleted.
         let first_start = if is_kept { log.offsets().log_start_offset.min(at.0) } else { at.0 };
         drop(log);
@@ -293,7 +294,7 @@ impl Followers {
             dir.save_checkpoint(&may_wait).await?;
             let lsn = dir.recovery.note_epoch(id, EpochChange::Truncate { end_offset: 0 });
             dir.make_epochs_durable(lsn, &may_wait).await?;
-            dir.forget_journalled(journalled).await?;
+            dir.prevent_replay_through(journalled).await?;
             dir.retire(&path, disposal).await?;
             if first_start != at.0 {
                 dir.recovery.note(id, starting_at(at.0));

@@ -74,7 +74,7 @@ impl Cleaner {
         let pausing = self.failed.iter().filter(|(_, (_, until))| *until > self.cx.rt.now());
         let mut skipped = pausing.map(|(id, _)| *id).collect();
         let mut has_compacted = false;
-        while let Some(id) = self.logs.next_to_compact(self.wall_ms(), &skipped) {
+        while let Some(id) = self.logs.maintain_and_choose_compaction(self.wall_ms(), &skipped) {
             skipped.insert(id);
             let Ok(dir) = self.logs.dir_of(id) else { continue };
             match self.compact(&dir, id).await {

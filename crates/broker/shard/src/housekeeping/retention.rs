@@ -42,7 +42,7 @@ impl Housekeeping {
             self.cx.rt.sleep(pause).await;
             let wall_ms = clock.read(self.cx.rt.now(), self.cx.rt.wall_ms());
             self.remove_destroyed().await;
-            if self.cx.rt.now() < next_check && !self.logs.has_shortage() {
+            if self.cx.rt.now() < next_check && !self.logs.has_resource_shortage() {
                 continue;
             }
             next_check = self.cx.rt.now().after(interval);
@@ -72,7 +72,7 @@ impl Housekeeping {
 
     /// Logs what was deleted, and why.
     fn log_deleted(&self, notices: &mut Notices<DeletedOf>) {
-        self.logs.take_deleted(|topic, reason, deleted| {
+        self.logs.take_deletion_counts(|topic, reason, deleted| {
             notices.count((topic.clone(), reason), Sum { records: deleted.records, bytes: deleted.bytes });
         });
         for ((topic, reason), Sum { records, bytes }) in notices.take_due(self.cx.rt.now()) {

@@ -123,7 +123,8 @@ impl Leaders {
                 if let Some(ahead) = done.ahead.clone() {
                     dir.read_ahead(ahead, is_awaited);
                 }
-                let before = stream.state.borrow_mut().at(id, session)?.log_end_at_read.replace(log_end);
+                let before =
+                    stream.state.borrow_mut().progress_in_session(id, session)?.log_end_at_read.replace(log_end);
                 let appended = log_end - before.unwrap_or(log_end);
                 let is_urgent = is_awaited || 2 * appended > done.next_offset - offset;
                 Some(Chunk { session, done, dir, urgency, is_urgent })

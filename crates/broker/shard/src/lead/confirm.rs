@@ -19,7 +19,7 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
             return;
         }
         let questions = std::mem::take(&mut stream.state.borrow_mut().questions);
-        let is_current = leaders.cx.await_current().await;
+        let is_current = leaders.cx.await_current_metadata().await;
         let table = leaders.replicas.table();
         // A session ends with its leadership.
         for (id, (session, question)) in

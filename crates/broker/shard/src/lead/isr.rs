@@ -24,7 +24,7 @@ impl Leaders {
         // half of that time to notice that it has lost the controller, so only the other half is left.
         let controller_timeout = Duration::from_millis(self.cx.config.broker.broker_session_timeout_ms / 2);
         while !self.cx.is_stopping() {
-            self.replicas.leader_timer_wanted.notified().await;
+            self.replicas.leader_timer_wake_up.notified().await;
             loop {
                 let is_produce_waiting = self.replicas.produces.pending.has_waiters();
                 let pause = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP } else { limits::ISR_CHECK_INTERVAL };
@@ -108,6 +108,6 @@ impl Leaders {
                 }
             }
         });
-        self.replicas.leader_timer_wanted.notify();
+        self.replicas.leader_timer_wake_up.notify();
     }
 }

@@ -67,13 +67,14 @@ impl Leaders {
             Message::Deleted(start) => self.on_deleted(table, stream, id, &start, effects),
             Message::Full(remedy) => {
                 let replica = table.get_mut(id);
-                replica
-                    .into_iter()
-                    .for_each(|replica| self.logs.full_disks.on_full_replica(replica, stream.broker, remedy, effects));
+                replica.into_iter().for_each(|replica| {
+                    self.logs.full_disk_remedies.on_full_replica(replica, stream.broker, remedy, effects)
+                });
             }
             Message::Ack(ack) => {
                 if let Err(fault) = self.on_ack(table, stream, id, &ack, effects) {
-                    let (name, follower) = (self.cx.name_of(id), stream.broker.0);
+                    let name = self.cx.name_of(id);
+                    let follower = stream.broker.0;
                     tracing::warn!("{name}: follower {follower} sent an invalid ack; closing its session: {fault}");
                     stream.close(id);
                     self.leave(table, stream, id, effects);
@@ -81,7 +82,7 @@ impl Leaders {
             }
             Message::Read { session, notice } => stream.on_read_notice(id, session, notice, self.cx.rt.now()),
             Message::Leave => {
-                stream.forget(id);
+                stream.remove_partition(id);
                 self.leave(table, stream, id, effects);
             }
             Message::Answer { .. }
@@ -130,7 +131,7 @@ impl Leaders {
             leading.streams.remove(index);
             leading.leader.on_disconnected(stream.broker, self.cx.rt.now(), effects);
             leading.on_moved(id);
-            self.replicas.leader_timer_wanted.notify();
+            self.replicas.leader_timer_wake_up.notify();
         }
     }
 
@@ -235,7 +236,7 @@ fn answer_session_request(
         leading.streams.retain(|other| {
             let stays = other.broker != stream.broker;
             if !stays && !Rc::ptr_eq(other, stream) {
-                other.forget(id);
+                other.remove_partition(id);
             }
             stays
         });

@@ -183,7 +183,7 @@ fn add_disk_chunk<'a>(
     stream.wake_disk_reader.notify();
     // If the follower has opened another session meanwhile, these records are dropped: the new session begins at
     // another offset.
-    let Some(progress) = state.at(id, session) else { return };
+    let Some(progress) = state.progress_in_session(id, session) else { return };
     progress.is_reading = false;
     let cursor = progress.cursor;
     let Some((_, leading)) = led(table, id, &cursor) else { return };

@@ -14,7 +14,7 @@ use runtime::local::Budget;
 use storage::log::{Pause, ReadAhead, ReadDone, ReadError, ReadPlan};
 
 use super::LogDir;
-use super::pacer::{Class, SLICE_WAIT_MAX, Step};
+use super::pacer::{BACKLOG_PAUSE_MAX, Class, Step};
 
 /// How often paused work looks whether its limit has changed, or whether it must end.
 const LIMIT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -103,7 +103,7 @@ impl LogDir {
         let begun = self.cx.rt.now();
         self.cx.rt.poll_io().await;
         if self.cycles.in_flight() > 0 || self.cycles.dirty_logs() > 0 {
-            or(self.cycles.next_end(), self.cx.rt.sleep(SLICE_WAIT_MAX)).await;
+            or(self.cycles.next_end(), self.cx.rt.sleep(BACKLOG_PAUSE_MAX)).await;
         }
         let now = self.cx.rt.now();
         self.cycles.pacer.borrow_mut().open_slice(now, now.since(begun));

@@ -20,7 +20,7 @@ pub(crate) struct FlushCycles {
     drive: DriveShare,
     /// The earliest time for the next flush cycle, while cycles are spaced out because the drive is at its limit of
     /// operations per second.
-    interval_end: Cell<Option<Monotonic>>,
+    next_cycle_not_before: Cell<Option<Monotonic>>,
     pub(super) pacer: RefCell<Pacer>,
     /// The logs that have unflushed data, in the order in which they got it; each at most once.
     dirty: RefCell<Vec<PartitionId>>,
@@ -43,7 +43,7 @@ impl FlushCycles {
         FlushCycles {
             rt,
             drive,
-            interval_end: Cell::new(None),
+            next_cycle_not_before: Cell::new(None),
             pacer: RefCell::default(),
             dirty: RefCell::default(),
             epochs: Cell::new(None),
@@ -98,7 +98,7 @@ impl FlushCycles {
     pub(crate) fn begin(&self) {
         let now = self.rt.now();
         self.pacer.borrow_mut().on_cycle_begun(now);
-        self.interval_end.set(self.drive.on_cycle_begun(now));
+        self.next_cycle_not_before.set(self.drive.on_cycle_begun(now));
     }
 
     /// Makes the next cycle wait until none is in flight.
@@ -152,9 +152,9 @@ impl FlushCycles {
 
     /// Called only by the flush loop.
     pub(crate) async fn until_next_may_begin(&self) {
-        // Connections keep reading during this wait (`is_closed` stays false), because their records must reach the
-        // other shards before the interval ends.
-        if let Some(end) = self.interval_end.take() {
+        // Connections keep reading requests during this wait (`is_closed` stays false). Some of the records are for
+        // other shards, and must arrive there before those shards begin their next flush cycles.
+        if let Some(end) = self.next_cycle_not_before.take() {
             self.rt.sleep_until(end).await;
         }
         // A cycle that must end first may take long. Meanwhile the shard reads the records of the next one.
@@ -174,7 +174,7 @@ impl FlushCycles {
         // Wait for further produce requests only if there are records to flush. Otherwise there is no cycle to delay,
         // and the timer would wake the shard once more for each request.
         if self.dirty_logs() > 0 {
-            self.until_produces_arrive().await;
+            self.until_expected_produces_arrive().await;
         }
         // Discard a pending wake-up: the flush loop is about to look at all work anyway.
         self.until_woken().now_or_never();
@@ -187,7 +187,7 @@ impl FlushCycles {
         self.rt.sleep_until(due).await;
     }
 
-    async fn until_produces_arrive(&self) {
+    async fn until_expected_produces_arrive(&self) {
         let Some(delay_end) = self.pacer.borrow_mut().take_delay_end() else { return };
         let all_arrived = async {
             while self.pacer.borrow().expects_produces() {

@@ -20,7 +20,7 @@ use storage::journal::{Entry, EntryPlan, FREE_SPACE_PARTS, Journal, Lease};
 use storage::log::Unwritten;
 
 use super::LogDir;
-use super::planner::QuietAllowance;
+use super::planner::PostponementAllowance;
 
 /// Divides the memory for a shard's journals between its data directories. If it is too little for all, the first
 /// directories with small writes get a journal.
@@ -49,10 +49,10 @@ pub(super) struct Journalling {
     /// Nothing new goes into the journal: it is being emptied.
     is_closed: bool,
     /// The journal entries below this number were removed when the journal was last cleared.
-    cleared_below: u64,
+    cleared_below_entry: u64,
     /// The replicas that have left this directory, each with the number of its newest journal entry, for as long as a
     /// restart could replay that entry.
-    departed: BTreeMap<PartitionId, u64>,
+    last_entry_by_departed_replica: BTreeMap<PartitionId, u64>,
 }
 
 #[derive(Default)]
@@ -118,15 +118,15 @@ impl LogDir {
     }
 
     /// Asks some of the logs that have had no recent writes to write their records from the journal to their own files.
-    /// Housekeeping calls this in each round. `unwritten` tells what a log's files lack, given the
-    /// [`LogDir::awaited_lease`].
-    pub(crate) fn tend_journal(&self, unwritten: impl Fn(PartitionId, Option<&Lease>) -> Unwritten) {
+    /// Housekeeping calls this in each round. `unwritten` returns which records a log has only in the journal. It is
+    /// passed the lease of the journal file that must be reused next ([`LogDir::awaited_lease`]).
+    pub(crate) fn schedule_quiet_write_backs(&self, unwritten: impl Fn(PartitionId, Option<&Lease>) -> Unwritten) {
         let journalling = &mut *self.journal.borrow_mut();
-        journalling.prune_departed();
+        journalling.prune_departed_replicas();
         let Some(journal) = journalling.made() else { return };
-        let allowance = QuietAllowance::new(self.journal_budget.file_bytes, self.cx.shards);
+        let allowance = PostponementAllowance::new(self.journal_budget.file_bytes, self.cx.shards);
         let write_backs = &mut self.planner.borrow_mut().write_backs;
-        write_backs.on_round(journal.next_number(), allowance, |id| unwritten(id, journal.awaited()));
+        write_backs.on_housekeeping_round(journal.next_number(), allowance, |id| unwritten(id, journal.awaited()));
         if !journal.is_free() {
             self.cycles.wake();
         }
@@ -135,12 +135,12 @@ impl LogDir {
     /// Asks a log to write its records from the journal to its own files, because a task waits for that. The task must
     /// repeat the request while it waits.
     pub(crate) fn write_back_soon(&self, id: PartitionId) {
-        self.planner.borrow_mut().write_backs.ask(id);
+        self.planner.borrow_mut().write_backs.request(id);
         self.cycles.wake();
     }
 
     fn write_back_all(&self) {
-        self.planner.borrow_mut().write_backs.ask_all();
+        self.planner.borrow_mut().write_backs.request_all();
         self.cycles.wake();
     }
 
@@ -165,9 +165,10 @@ impl LogDir {
     }
 
     async fn make_journal(self: Rc<Self>) {
-        let (dir, secret) = (self.data_dir.path(), self.cx.rt.random_u64());
+        let dir = self.data_dir.path();
+        let secret = self.cx.rt.random_u64();
         let bytes = loop {
-            match self.journal_file_bytes().await {
+            match self.new_journal_file_bytes().await {
                 Some(bytes) => break bytes,
                 None => self.cx.rt.sleep(limits::JOURNAL_RETRY).await,
             }
@@ -189,21 +190,23 @@ impl LogDir {
     }
 
     /// The size of each file of a new journal; `None` if the disk is too full.
-    async fn journal_file_bytes(&self) -> Option<u64> {
+    async fn new_journal_file_bytes(&self) -> Option<u64> {
         let free_bytes = self.space().await.map_or(u64::MAX, |space| space.free_bytes);
         let mebibytes = (free_bytes / FREE_SPACE_PARTS / (2 * self.cx.config.process.shards as u64)) >> 20;
         // An entry may take 1 MiB, so a file needs more than that.
         (mebibytes >= 2).then(|| self.journal_budget.file_bytes.min(mebibytes << 20))
     }
 
-    /// Called at the start: takes over the files of the previous run's journal, unless new ones would be twice as large.
-    pub(super) async fn resume_journal(&self) {
-        let sizes = self.journal_file_bytes().await.unwrap_or(0) / 2 + 1..=self.journal_budget.file_bytes;
+    /// Reuses the journal files that the previous run has left, when the shard starts. The files are removed instead if
+    /// they are too large for the journal's memory budget, or at most half as large as new ones would be. They stay
+    /// unused if the budget has no room for another journal.
+    pub(super) async fn reuse_journal_files(&self) {
+        let sizes = self.new_journal_file_bytes().await.unwrap_or(0) / 2 + 1..=self.journal_budget.file_bytes;
         let secret = self.cx.rt.random_u64();
         let injected = self.cx.config.injected.log;
         match Journal::from_spares(&self.disk, self.path(), self.cx.id.0 as u32, sizes, secret, injected).await {
             Ok(Some(journal)) if self.journal_budget.take() => self.journal.borrow_mut().stage = Stage::Made(journal),
-            Ok(Some(journal)) => self.leave_spares(journal).await,
+            Ok(Some(journal)) => self.keep_files_for_reuse(journal).await,
             Ok(None) => {}
             Err(error) => tracing::warn!("cannot reuse the shard's journal, so it will create a new one: {error}"),
         }
@@ -216,13 +219,13 @@ impl LogDir {
         if self.clear_journal().await {
             let stage = std::mem::replace(&mut self.journal.borrow_mut().stage, Stage::Kept);
             if let Stage::Made(journal) = stage {
-                self.leave_spares(journal).await;
+                self.keep_files_for_reuse(journal).await;
             }
         }
     }
 
     /// Turns the files of an empty journal into spare files, which the next start reuses without reading them.
-    async fn leave_spares(&self, journal: Journal) {
+    async fn keep_files_for_reuse(&self, journal: Journal) {
         if let Err(error) = journal.into_spares(&self.disk, self.path()).await {
             tracing::warn!("the next start will read the shard's journal, although it is empty: {error}");
         }

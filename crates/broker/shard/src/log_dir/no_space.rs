@@ -95,7 +95,7 @@ impl LogDir {
         let Some(journalled) = self.awaiting_space.logs.borrow().get(&id).copied() else { return Ok(()) };
         self.save_checkpoint(&|| false).await?;
         self.make_epochs_durable(self.recovery.end_lsn(), &|| false).await?;
-        self.forget_journalled(journalled).await?;
+        self.prevent_replay_through(journalled).await?;
         self.forget_postponed_writes(id);
         Ok(())
     }

@@ -82,7 +82,7 @@ const PRODUCERS_RECENT: Duration = Duration::from_millis(250);
 /// The shortest time slice of [`Class::Backlog`].
 const SLICE_MIN: Duration = Duration::from_micros(100);
 /// The longest wait of [`Class::Backlog`] for a flush cycle.
-pub(super) const SLICE_WAIT_MAX: Duration = Class::Backlog.work_pause_ratio().pause_max;
+pub(super) const BACKLOG_PAUSE_MAX: Duration = Class::Backlog.work_pause_ratio().pause_max;
 /// While there are producers, a response with backlog is sent in pieces of this size.
 const RESPONSE_PIECE_BYTES: usize = 128 << 10;
 /// Maximum number of chunks in flight to a follower that catches up. This many fill the largest window of a stream.

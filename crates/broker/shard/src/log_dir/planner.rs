@@ -27,7 +27,7 @@ use model::{Monotonic, PartitionId};
 use storage::journal::{ENTRY_ROOM_BYTES, SHARE_HEADER_BYTES};
 
 use deferred::{CREATIONS_MAX, Deferred};
-pub(super) use quiet::QuietAllowance;
+pub(super) use quiet::PostponementAllowance;
 use write_backs::WriteBacks;
 
 /// The most logs that write to their own files in one cycle, or in one group of deferred writes. Each takes a descriptor
@@ -121,6 +121,6 @@ impl Planner {
 
     /// When the oldest group in flight was planned.
     pub(super) fn groups_since(&self) -> Option<Monotonic> {
-        self.deferred.begun.into_iter().chain(self.write_backs.begun).min()
+        self.deferred.begun.into_iter().chain(self.write_backs.in_flight_since).min()
     }
 }

@@ -35,7 +35,7 @@ impl Logs {
                 }
             }
             if self.dirs.working().any(|dir| dir.is_at_limit()) {
-                self.full_disks.ask_leaders_to_refuse();
+                self.full_disk_remedies.ask_leaders_to_refuse();
             }
             self.cx.disk_status.on_checked(std::mem::replace(&mut had_trouble, concerns_broker), concerns_broker);
             self.cx.metrics.set_disk_trouble(concerns_broker);
@@ -64,10 +64,10 @@ impl Logs {
         let dirs = call.directories.iter().filter_map(|id| self.dirs.get(*id));
         let mut all = Vec::new();
         for id in dirs.flat_map(|dir| self.replicas_in(dir)) {
-            let mut found = self.full_disks.deletable_segments(id, call.bytes);
+            let mut found = self.full_disk_remedies.deletable_segments(id, call.bytes);
             if found.is_none() {
                 self.maintain_at_once(id).await;
-                found = self.full_disks.deletable_segments(id, call.bytes);
+                found = self.full_disk_remedies.deletable_segments(id, call.bytes);
             }
             all.extend(found.into_iter().flatten().map(|segment| (segment, id)));
         }
@@ -76,7 +76,7 @@ impl Logs {
 
     /// Gives up the segments up to these, and removes those that the leaders have given up.
     pub(crate) async fn free_space(self: &Rc<Self>, lasts: BTreeMap<PartitionId, OldSegment>) {
-        lasts.iter().for_each(|(id, last)| self.full_disks.make_room(*id, *last));
+        lasts.iter().for_each(|(id, last)| self.full_disk_remedies.make_room(*id, *last));
         for id in lasts.into_keys() {
             self.maintain_at_once(id).await;
         }

@@ -14,22 +14,22 @@ use crate::log_dir::LogDir;
 use crate::replicas::LocalReplica;
 
 /// Files of a log, which stay in place until this value is dropped.
-pub(crate) struct HeldFiles {
+pub(crate) struct HeldLogFiles {
     pub(crate) files: LogFiles,
     pub(crate) dir: Rc<LogDir>,
     /// False for a log that damage has kept from opening.
-    pub(crate) is_open: bool,
-    _at_work: Pass,
+    pub(crate) is_log_open: bool,
+    _keep_in_place: Pass,
 }
 
-impl HeldFiles {
-    fn of_open(replica: &LocalReplica, files: LogFiles) -> HeldFiles {
-        HeldFiles { files, dir: replica.dir.clone(), is_open: true, _at_work: replica.at_work.enter() }
+impl HeldLogFiles {
+    fn of_open_log(replica: &LocalReplica, files: LogFiles) -> HeldLogFiles {
+        HeldLogFiles { files, dir: replica.dir.clone(), is_log_open: true, _keep_in_place: replica.at_work.enter() }
     }
 
     /// Holds the files of a log that damage has kept from opening. `at_work` is the pass that keeps them in place.
-    pub(crate) fn of_closed(files: LogFiles, dir: Rc<LogDir>, at_work: Pass) -> HeldFiles {
-        HeldFiles { files, dir, is_open: false, _at_work: at_work }
+    pub(crate) fn of_unopened_log(files: LogFiles, dir: Rc<LogDir>, at_work: Pass) -> HeldLogFiles {
+        HeldLogFiles { files, dir, is_log_open: false, _keep_in_place: at_work }
     }
 }
 
@@ -43,20 +43,21 @@ impl Logs {
     }
 
     /// Claims the segment with this base offset, so that a repair may replace it. Returns `None` if the segment cannot
-    /// be claimed yet. The log is then asked to write back, because the claim may be waiting for that.
-    pub(crate) fn claim_for_repair(&self, id: PartitionId, base_offset: i64) -> Option<HeldFiles> {
+    /// be claimed yet. In that case the log is asked to write its records from the journal to its own files, because
+    /// their absence may be what prevents the claim.
+    pub(crate) fn claim_for_repair(&self, id: PartitionId, base_offset: i64) -> Option<HeldLogFiles> {
         let table = &mut *self.replicas.table_mut();
         let replica = table.get_mut(id).filter(|_| !self.replicas.states.is_truncating(id))?;
         let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.rt.wall_ms()) else {
             replica.dir.write_back_soon(id);
             return None;
         };
-        Some(HeldFiles::of_open(replica, files))
+        Some(HeldLogFiles::of_open_log(replica, files))
     }
 
     /// Holds the files from which another broker's repair gets the records at `offset`. The error tells that broker why
     /// there are no such files now.
-    pub(crate) fn hold_for_excerpt(&self, id: PartitionId, offset: i64) -> Result<HeldFiles, &'static str> {
+    pub(crate) fn hold_for_peer_repair(&self, id: PartitionId, offset: i64) -> Result<HeldLogFiles, &'static str> {
         let table = self.replicas.table();
         let replica = table.get(id).filter(|_| !self.replicas.states.is_truncating(id)).ok_or("its log is not open")?;
         let known = replica.log.offsets();
@@ -66,7 +67,7 @@ impl Logs {
             replica.dir.write_back_soon(id);
             return Err("it has yet to write the records to their segment");
         }
-        Ok(HeldFiles::of_open(replica, files))
+        Ok(HeldLogFiles::of_open_log(replica, files))
     }
 
     /// The open logs in a directory that the scrubber checks, in the order of their ids.

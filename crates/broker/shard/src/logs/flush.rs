@@ -58,7 +58,8 @@ impl Logs {
             }
             let (cycle, plans, entry) = self.plan_cycle(&dir);
             self.begin_deferred(&dir);
-            let (number, is_any) = (cycles.next_number(), cycle.logs() > 0);
+            let number = cycles.next_number();
+            let is_any = cycle.logs() > 0;
             if is_any {
                 cycles.begin();
             }
@@ -66,7 +67,7 @@ impl Logs {
                 cycles.drain();
             }
             due = due.or_else(|| self.due_write_backs(&dir, cycle.journalled.iter().map(|(id, ..)| *id)));
-            if let Some(group) = due.take_if(|group| group.is_admitted()) {
+            if let Some(group) = due.take_if(|group| group.has_drive_budget()) {
                 self.begin_write_backs(&dir, group);
             }
             if is_any {
@@ -99,9 +100,9 @@ impl Logs {
     ) {
         let outcome = self.make_durable(&dir, &cycle, plans, entry, epochs).await;
         dir.cycles.until_oldest(number).await;
-        let waiting = self.replicas.produces.pending.calls_in_series();
+        let waiting = self.replicas.produces.pending.calls_expecting_next_batch();
         self.apply_cycle(&dir, cycle, outcome);
-        dir.cycles.end(waiting - self.replicas.produces.pending.calls_in_series());
+        dir.cycles.end(waiting - self.replicas.produces.pending.calls_expecting_next_batch());
     }
 
     async fn make_durable(
@@ -273,7 +274,7 @@ impl Logs {
             replica.mark_dirty();
         }
         replica.update_metrics();
-        self.replicas.log_memory.count_tail(replica);
+        self.replicas.log_memory.recount_tail_memory(replica);
         self.maintain_if_due(replica, effects);
     }
 }

@@ -22,7 +22,7 @@ use crate::replicas::LocalReplica;
 const COMPLETION_WAIT: Duration = Duration::from_secs(30);
 const COMPLETION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// What saving a log's state costs in the drive's budget. A save replaces a few small files.
-const SAVE_COST_BYTES: usize = 8 * OPERATION_BYTES;
+const STATE_SAVE_COST_BYTES: usize = 8 * OPERATION_BYTES;
 /// How often a step that waits for the drive's budget checks whether it holds up other work.
 const URGENCY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -34,8 +34,8 @@ struct Step {
 }
 
 /// Queues a maintenance step for the drive's budget if the step saves a log's state. Any other step may run at once.
-pub(super) fn claim_for(dir: &LogDir, plan: &MaintenancePlan) -> Claim {
-    if plan.is_save() { dir.drive.claim(Lane::Upkeep, SAVE_COST_BYTES) } else { Claim::default() }
+pub(super) fn claim_drive_budget(dir: &LogDir, plan: &MaintenancePlan) -> Claim {
+    if plan.is_save() { dir.drive.claim(Lane::Upkeep, STATE_SAVE_COST_BYTES) } else { Claim::default() }
 }
 
 impl Logs {
@@ -77,7 +77,7 @@ impl Logs {
     async fn maintain(self: &Rc<Self>, id: PartitionId, first: Step) {
         let mut next = Some(first);
         while let Some(Step { plan, dir, at_work }) = next.take() {
-            let claim = self.await_drive_budget(id, claim_for(&dir, &plan)).await;
+            let claim = self.await_drive_budget(id, claim_drive_budget(&dir, &plan)).await;
             if self.cx.config.injected.keep_drive_budget {
                 std::mem::forget(dir.drive.claim(Lane::Upkeep, OPERATION_BYTES));
             }
@@ -126,9 +126,10 @@ impl Logs {
         let _done_or_gone = ended.await;
     }
 
-    /// Waits until a log that takes no more records has them all in its own files, because it is about to be set aside and
-    /// the journal is not replayed there. Gives up on a disk that does not take them. A stop does not end the wait: the
-    /// log then stays open, and keeps the journal for the next start.
+    /// Waits until a log that takes no more records has written them all from the journal to its own files. Called
+    /// before the log's directory is set aside, where no replay of the journal would reach it. Gives up after
+    /// [`COMPLETION_WAIT`]. The wait goes on if the broker stops, so that the log stays open and the journal is kept
+    /// for the next start.
     pub(crate) async fn complete_files(&self, id: PartitionId) {
         let until = self.cx.rt.now().after(COMPLETION_WAIT);
         // Records that lack space, and are not in the journal, were never acknowledged by this replica.

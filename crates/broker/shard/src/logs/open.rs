@@ -20,12 +20,13 @@ impl Logs {
         id: PartitionId,
         leader_epoch: LeaderEpoch,
     ) -> Result<(Log, ReplicaOffsets), NotOpened> {
-        let (topic, config) = (self.cx.image().topic(id.topic_id).cloned(), self.cx.view.topic_config(id.topic_id));
+        let topic = self.cx.image().topic(id.topic_id).cloned();
+        let config = self.cx.view.topic_config(id.topic_id);
         let (Some(topic), Some(config)) = (topic, config) else {
             return Err(NotOpened::Failed("its topic is gone".into()));
         };
         dir.do_postponed_writes(id).await?;
-        dir.forget_departed(id).await?;
+        dir.prevent_replay_of_departed(id).await?;
         let home = dir.home(&topic.directory, id).await?;
         if !home.is_made() {
             self.forget_if_removed(dir, id, leader_epoch).await?;

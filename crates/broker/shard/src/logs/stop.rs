@@ -12,28 +12,28 @@ use futures_util::stream::{self, StreamExt};
 use model::{Monotonic, PartitionId};
 
 use super::Logs;
-use super::maintenance::claim_for;
+use super::maintenance::claim_drive_budget;
 use crate::log_dir::LogDir;
 
 /// How long a stopping shard may spend on saving the state of its logs. The next start scans the ends of the logs that
 /// were not saved in time.
-const SAVE_TIME_MAX: Duration = Duration::from_secs(3);
+const STATE_SAVE_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Logs {
     /// Flushes all logs and writes the checkpoints, once the shard is stopping. Work that only shortens the next start
-    /// ends at `deadline`.
-    pub(crate) async fn stop(&self, deadline: Monotonic) {
-        self.stop_deadline.set(Some(deadline));
-        join_all(self.dirs.working().map(|dir| self.stop_directory(dir, deadline))).await;
+    /// ends at `optional_work_deadline`.
+    pub(crate) async fn stop(&self, optional_work_deadline: Monotonic) {
+        self.optional_work_deadline.set(Some(optional_work_deadline));
+        join_all(self.dirs.working().map(|dir| self.stop_directory(dir, optional_work_deadline))).await;
         self.dirs.all().iter().for_each(|dir| dir.drive.leave());
     }
 
     /// Whether the shard is stopping, and its deadline for optional work has passed.
-    pub(super) fn is_out_of_time(&self) -> bool {
-        self.stop_deadline.get().is_some_and(|deadline| self.cx.rt.now() >= deadline)
+    pub(super) fn must_skip_optional_work(&self) -> bool {
+        self.optional_work_deadline.get().is_some_and(|deadline| self.cx.rt.now() >= deadline)
     }
 
-    async fn stop_directory(&self, dir: &LogDir, deadline: Monotonic) {
+    async fn stop_directory(&self, dir: &LogDir, optional_work_deadline: Monotonic) {
         dir.cycles.wake();
         dir.all_flushed.notified().await;
         dir.close_journal().await;
@@ -47,14 +47,14 @@ impl Logs {
         }
         // If a checkpoint fails, the next start just has to scan more of the logs.
         let _saved = self.write_checkpoint(dir).await;
-        let until = self.cx.rt.now().after(SAVE_TIME_MAX).min(deadline);
-        let closing = self.replicas_in(dir).into_iter().map(|id| self.save_log(dir, id, until));
+        let until = self.cx.rt.now().after(STATE_SAVE_TIME_MAX).min(optional_work_deadline);
+        let closing = self.replicas_in(dir).into_iter().map(|id| self.save_log_state(dir, id, until));
         stream::iter(closing).buffer_unordered(limits::PARTITIONS_OPENING_MAX).collect::<Vec<()>>().await;
         let _saved = self.write_checkpoint(dir).await;
     }
 
     /// Saves the state of a log, so that the next start need not read the log. Begins no step after `until`.
-    async fn save_log(&self, dir: &LogDir, id: PartitionId, until: Monotonic) {
+    async fn save_log_state(&self, dir: &LogDir, id: PartitionId, until: Monotonic) {
         let next = |closing: bool| {
             if self.cx.rt.now() >= until {
                 return None;
@@ -68,7 +68,7 @@ impl Logs {
         };
         let mut plan = next(true);
         while let Some(step) = plan {
-            let claim = claim_for(dir, &step);
+            let claim = claim_drive_budget(dir, &step);
             or(claim.admitted(), self.cx.rt.sleep_until(until)).await;
             if self.cx.rt.now() >= until {
                 return;

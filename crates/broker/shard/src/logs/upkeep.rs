@@ -16,10 +16,10 @@ use crate::replicas::{LocalReplica, Role};
 
 impl Logs {
     /// Lets each directory choose the logs that now write their records from the journal to their own files.
-    pub(crate) fn tend_journals(&self) {
+    pub(crate) fn schedule_quiet_write_backs(&self) {
         let table = self.replicas.table();
         for dir in self.dirs.working() {
-            dir.tend_journal(|id, awaited| {
+            dir.schedule_quiet_write_backs(|id, awaited| {
                 let replica = table.get(id).filter(|replica| dir.holds(replica));
                 replica.map(|replica| replica.log.unwritten(awaited)).unwrap_or_default()
             });
@@ -27,7 +27,7 @@ impl Logs {
     }
 
     /// Whether any log waits for space, descriptors or memory.
-    pub(crate) fn has_shortage(&self) -> bool {
+    pub(crate) fn has_resource_shortage(&self) -> bool {
         let table = self.replicas.table();
         !self.replicas.states.ids_lacking_space().is_empty()
             || table.iter().any(|replica| replica.log.shortage().is_some())
@@ -50,35 +50,36 @@ impl Logs {
                 Role::Follower(following) => following.follower.offsets().log_start().0,
             };
             replica.log.look_over(Now { monotonic_ms: self.cx.monotonic_ms(), wall_ms }, deletable_below);
-            self.replicas.log_memory.count_tail(replica);
+            self.replicas.log_memory.recount_tail_memory(replica);
         }
         self.maintain_at_once(id).await;
     }
 
     /// Runs the maintenance of a log's closed segments now, if any may be due. An idle log would otherwise keep deleted
     /// segments until the next check of all logs.
-    pub(crate) async fn finish_chores(self: &Rc<Self>, id: PartitionId) {
+    pub(crate) async fn maintain_closed_segments(self: &Rc<Self>, id: PartitionId) {
         if self.replicas.table().get(id).is_some_and(|replica| replica.log.has_chores()) {
             self.maintain_at_once(id).await;
         }
     }
 
     /// Has a log's maintenance find out the ages of all its closed segments.
-    pub(crate) fn date_segments(&self, id: PartitionId) {
+    pub(crate) fn request_segment_ages(&self, id: PartitionId) {
         if let Some(replica) = self.replicas.table_mut().get_mut(id) {
             replica.log.date_segments();
         }
     }
 
-    /// Adds records that retention has deleted from a tier to what [`Logs::take_deleted`] reports for the partition.
-    pub(crate) fn count_expired(&self, id: PartitionId, records: i64) {
+    /// Adds records that retention has deleted from a tier to what [`Logs::take_deletion_counts`] reports for the
+    /// partition.
+    pub(crate) fn count_expired_in_tier(&self, id: PartitionId, records: i64) {
         if let Some(replica) = self.replicas.table_mut().get_mut(id) {
             replica.log.count_expired(records);
         }
     }
 
     /// Passes to `count` what each log has deleted since the last call, with the log's topic and the reason.
-    pub(crate) fn take_deleted(&self, mut count: impl FnMut(&Arc<str>, DeleteReason, Deleted)) {
+    pub(crate) fn take_deletion_counts(&self, mut count: impl FnMut(&Arc<str>, DeleteReason, Deleted)) {
         for replica in self.replicas.table_mut().iter_mut() {
             for (reason, deleted) in replica.log.take_deleted() {
                 count(&replica.metrics.topic, reason, deleted);
@@ -93,9 +94,10 @@ impl Logs {
         compacted.filter_map(|replica| replica.log.roll_for_compaction(wall_ms).then_some(replica.id)).collect()
     }
 
-    /// The log that needs a compaction most, if any does apart from the `skipped` ones. The search also releases the
-    /// tombstones of all compacted logs, and starts their maintenance if it is due.
-    pub(crate) fn next_to_compact(
+    /// Prepares all compacted logs for compaction: lets their tombstones expire as far as the replicas allow, and
+    /// starts their maintenance if it is due. Returns the log that needs a compaction most, if any does apart from the
+    /// `skipped` ones.
+    pub(crate) fn maintain_and_choose_compaction(
         self: &Rc<Self>,
         wall_ms: i64,
         skipped: &BTreeSet<PartitionId>,
@@ -108,7 +110,8 @@ impl Logs {
                 }
                 replica.release_tombstones(replica.id);
                 let high_watermark = replica.role.offsets().high_watermark().0;
-                // A repair needs the claim on the segments, and each new compaction would take it first.
+                // Damaged logs are not compacted. A repair and a compaction cannot work on the same segments at once,
+                // so repeated compactions would keep the repair from ever starting.
                 if !skipped.contains(&replica.id)
                     && !self.replicas.damage.has(replica.id)
                     && let Some(urgency) = replica.log.compaction_due(wall_ms, high_watermark)
@@ -128,7 +131,8 @@ impl Logs {
         self.replicas.table().get(id).map(|replica| replica.log.compaction_keys_bytes(bytes_max))
     }
 
-    /// Plans a compaction of the log, if one can begin now. The pass keeps the log's files in place.
+    /// Plans a compaction of the log, if one can begin now. The log's files stay in place until the returned [`Pass`]
+    /// is dropped.
     pub(crate) fn plan_compaction(
         &self,
         id: PartitionId,

@@ -14,7 +14,7 @@ use records::batch::SharedBatches;
 
 use super::Queues;
 use super::share::{SharePartition, SharePartitionState};
-use super::stock::{Portion, Stock};
+use super::stock::{BatchStock, LockedPortion};
 use crate::reads::Limit;
 
 /// The size of a read whose records are kept in memory for the group's next fetches.
@@ -22,36 +22,38 @@ const STOCK_BYTES: usize = 1 << 20;
 /// The size of a read whose records serve only the current fetch.
 const READ_BYTES: usize = 128 << 10;
 /// After this many reads without a record to deliver, the next partition has its turn.
-const EMPTY_READS_MAX: usize = 4;
+const FRUITLESS_READS_MAX: usize = 4;
 
 /// The state of one share fetch while it reads and locks the records of one partition.
-struct FetchTurn {
+struct PartitionFetch {
     demand: Demand,
     /// How many more bytes the response may take.
     limit: Limit,
     grant: Grant,
     records: SharedBatches,
-    /// The end of the last batch in `records`.
-    end_offset: i64,
+    /// The end offset of the last batch in `records`.
+    records_end_offset: i64,
     /// The size of the next batch, if it did not fit into the response.
     withheld_bytes: Option<usize>,
 }
 
-impl FetchTurn {
+impl PartitionFetch {
     /// Lowers the number of records that this fetch may lock to the session's current fair share. The number never
-    /// rises during a turn, so several reads take no more records than one could.
-    fn follow_allowance(&mut self, state: &SharePartitionState) {
+    /// rises again for this partition, so a fetch that reads several times gets no more records than one that reads
+    /// once.
+    fn limit_to_fair_share(&mut self, state: &SharePartitionState) {
         self.demand.allowance = self.demand.allowance.min(self.grant.records() + state.allowance(self.demand.holder));
     }
 
-    /// The offset to read next, or `None` if there is none behind the batches that the response has already.
-    fn next_read(&self, queue: &Queue) -> Option<i64> {
-        queue.next_read(self.demand, &self.grant).filter(|offset| *offset >= self.end_offset)
+    /// The next offset that this fetch should read. `None` if there is no such offset, or if it is below the end of the
+    /// batches that the response has already.
+    fn next_read_offset(&self, queue: &Queue) -> Option<i64> {
+        queue.next_read(self.demand, &self.grant).filter(|offset| *offset >= self.records_end_offset)
     }
 
-    fn add(&mut self, batches: SharedBatches) {
+    fn add_batches(&mut self, batches: SharedBatches) {
         let Some(last) = batches.headers().last() else { return };
-        self.end_offset = last.end_offset();
+        self.records_end_offset = last.end_offset();
         self.limit = Limit { bytes: self.limit.bytes.saturating_sub(batches.len()), first_batch_bytes: None };
         self.records.append(batches);
     }
@@ -60,12 +62,12 @@ impl FetchTurn {
 impl Queues {
     /// Estimates the bytes that wait for a share group, without locking any records. Like Kafka, this counts from
     /// each partition's first available record to its end. Returns `None` if a partition has an error.
-    pub(crate) fn measure(self: &Rc<Self>, call: &MeasureShares) -> Option<usize> {
+    pub(crate) fn estimate_available_bytes(self: &Rc<Self>, call: &MeasureShares) -> Option<usize> {
         call.partitions.iter().try_fold(0, |sum: usize, id| {
             let share = self.join(&call.session, *id, None).ok()?;
             let first = |state: &mut SharePartitionState| {
                 let offset = state.queue.as_ref()?.next_offset()?;
-                (state.available > 0).then_some((offset, state.isolation()))
+                (state.lockable_offsets > 0).then_some((offset, state.isolation()))
             };
             let Some((offset, isolation)) = self.update(&share, first).ok()? else { return Some(sum) };
             let replica = self.replicas.led(*id, None).ok()?;
@@ -121,17 +123,17 @@ impl Queues {
         demand: Demand,
         limit: Limit,
     ) -> Result<Acquired, ShareError> {
-        let mut turn = FetchTurn {
+        let mut turn = PartitionFetch {
             demand,
             limit,
             grant: Grant::default(),
             records: SharedBatches::default(),
-            end_offset: 0,
+            records_end_offset: 0,
             withheld_bytes: None,
         };
-        let outcome = self.fill(share, &mut turn).await;
+        let outcome = self.read_until_fetch_full(share, &mut turn).await;
         self.update(share, |state| state.line.end_turn(demand.holder))?;
-        let FetchTurn { grant, records, withheld_bytes, .. } = turn;
+        let PartitionFetch { grant, records, withheld_bytes, .. } = turn;
         if records.is_empty() {
             outcome?;
             return Ok(Acquired { withheld_bytes: withheld_bytes.filter(|_| demand.is_first), ..Acquired::default() });
@@ -143,9 +145,16 @@ impl Queues {
     }
 
     /// Reads and locks records until the fetch is full or the partition has no more for it.
-    async fn fill(self: &Rc<Self>, share: &Rc<SharePartition>, turn: &mut FetchTurn) -> Result<(), ShareError> {
+    async fn read_until_fetch_full(
+        self: &Rc<Self>,
+        share: &Rc<SharePartition>,
+        turn: &mut PartitionFetch,
+    ) -> Result<(), ShareError> {
         let mut empty_reads = 0;
-        while empty_reads < EMPTY_READS_MAX && turn.grant.records() < turn.demand.records_max && turn.limit.has_room() {
+        while empty_reads < FRUITLESS_READS_MAX
+            && turn.grant.records() < turn.demand.records_max
+            && turn.limit.has_room()
+        {
             let before = turn.grant.records();
             if self.read_and_lock(share, turn).await?.is_break() {
                 break;
@@ -160,12 +169,12 @@ impl Queues {
     async fn read_and_lock(
         self: &Rc<Self>,
         share: &Rc<SharePartition>,
-        turn: &mut FetchTurn,
+        turn: &mut PartitionFetch,
     ) -> Result<ControlFlow<()>, ShareError> {
         let plan = self.update(share, |state| {
-            turn.follow_allowance(state);
+            turn.limit_to_fair_share(state);
             let queue = state.queue.as_ref()?;
-            let offset = turn.next_read(queue)?;
+            let offset = turn.next_read_offset(queue)?;
             let isolation = state.isolation();
             let stock = state.stock.clone().filter(|it| it.offsets.contains(&offset) && it.isolation == isolation);
             Some((offset, offset == queue.end_offset(), isolation, stock))
@@ -178,10 +187,11 @@ impl Queues {
         }
         let stock = match stock {
             Some(stock) => stock,
-            None => match self.read(share, turn, offset, is_new, isolation).await {
+            None => match self.read_batches(share, turn, offset, is_new, isolation).await {
                 Ok(Some(stock)) => Rc::new(stock),
                 Ok(None) => return Ok(Break(())),
-                // The log start has moved during the read, and the queue follows it.
+                // Retention has deleted the offset during the read. The next attempt moves the queue to the new log
+                // start, and reads from there.
                 Err(FetchError::OffsetOutOfRange { .. }) => return Ok(Continue(())),
                 Err(error) => return Err(error.into()),
             },
@@ -189,22 +199,22 @@ impl Queues {
         let Some(portions) = self.update(share, |state| self.lock(state, &stock, turn, outdated))? else {
             return Ok(Break(()));
         };
-        turn.add(self.batches_of(&stock, &portions).await);
+        turn.add_batches(self.cut_to_portions(&stock, &portions).await);
         Ok(Continue(()))
     }
 
     /// Reads batches from `offset` on. Returns `None` if the log has no batch now that fits into the response. `is_new`
     /// means that the group has never been sent the records.
-    async fn read(
+    async fn read_batches(
         &self,
         share: &SharePartition,
-        turn: &mut FetchTurn,
+        turn: &mut PartitionFetch,
         offset: i64,
         is_new: bool,
         isolation: Isolation,
-    ) -> Result<Option<Stock>, FetchError> {
+    ) -> Result<Option<BatchStock>, FetchError> {
         let limit = Limit {
-            bytes: turn.limit.bytes.min(if is_new && self.may_keep(STOCK_BYTES) { STOCK_BYTES } else { READ_BYTES }),
+            bytes: turn.limit.bytes.min(if is_new && self.may_cache(STOCK_BYTES) { STOCK_BYTES } else { READ_BYTES }),
             first_batch_bytes: turn.limit.first_batch_bytes.max(Some(turn.limit.bytes)),
         };
         let mut fetched = self.reads.read_led((share.partition, share.leader_epoch), offset, limit, isolation).await?;
@@ -214,42 +224,43 @@ impl Queues {
         }
         fetched.aborted.retain(|_| !self.cx.config.injected.shares.deliver_aborted);
         let pause = async || self.cx.rt.yield_if_needed().await;
-        Ok(Some(Stock::new(offset, isolation, &fetched, &self.decoders, pause).await))
+        Ok(Some(BatchStock::new(offset, isolation, &fetched, &self.decoders, pause).await))
     }
 
-    /// Locks records of `stock` for the fetch, and returns them by batch. Returns `None` if the fetch can get no more
-    /// from this partition. Only an injected fault passes an `outdated` queue.
+    /// Locks records of `stock` for the fetch, and returns them grouped by batch. Returns `None` if the fetch can get
+    /// no more from this partition. `outdated` is `None` except when the simulator injects a fault that chooses records
+    /// from an old copy of the queue.
     fn lock(
         &self,
         state: &mut SharePartitionState,
-        stock: &Rc<Stock>,
-        turn: &mut FetchTurn,
+        stock: &Rc<BatchStock>,
+        turn: &mut PartitionFetch,
         mut outdated: Option<Queue>,
-    ) -> Option<Vec<Portion>> {
+    ) -> Option<Vec<LockedPortion>> {
         if outdated.is_none() {
-            turn.follow_allowance(state);
+            turn.limit_to_fair_share(state);
         }
         let now = self.cx.rt.now();
         let queue = state.queue.as_mut()?;
-        let offset = turn.next_read(outdated.as_ref().unwrap_or(queue))?.max(stock.offsets.start);
+        let offset = turn.next_read_offset(outdated.as_ref().unwrap_or(queue))?.max(stock.offsets.start);
         let read = stock.within(offset, turn.limit).inspect_err(|bytes| turn.withheld_bytes = Some(*bytes)).ok()?;
         if outdated.is_some() {
             queue.acquire(now, turn.demand, read.clone(), &stock.batches, &mut turn.grant.clone());
         }
         outdated.as_mut().unwrap_or(queue).acquire(now, turn.demand, read, &stock.batches, &mut turn.grant);
-        if stock.offsets.contains(&queue.end_offset()) && self.may_keep(stock.held_bytes) {
+        if stock.offsets.contains(&queue.end_offset()) && self.may_cache(stock.held_bytes) {
             state.stock = Some(stock.clone());
         }
-        Some(stock.portions(&turn.grant.deliveries, offset))
+        Some(stock.group_by_batch(&turn.grant.deliveries, offset))
     }
 
     /// The memory that is left for keeping records for later fetches. Kept records may fill only half of the budget, so
     /// that locks and sessions have room.
-    pub(super) fn room_to_keep(&self) -> usize {
+    pub(super) fn cache_bytes_left(&self) -> usize {
         (self.memory.total() / 2).saturating_sub(self.memory.used())
     }
 
-    pub(super) fn may_keep(&self, bytes: usize) -> bool {
-        bytes <= self.room_to_keep()
+    pub(super) fn may_cache(&self, bytes: usize) -> bool {
+        bytes <= self.cache_bytes_left()
     }
 }

@@ -15,7 +15,7 @@ use model::{Monotonic, TopicId};
 use super::Queues;
 
 /// How long the counts of a group without locks are kept after their last change.
-const IDLE_KEPT_MAX: Duration = Duration::from_secs(24 * 3600);
+const IDLE_COUNTS_RETENTION_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The memory limit for the counts of groups without locks.
 const IDLE_BYTES_MAX: usize = 256 << 10;
 /// The memory for one entry of counts and its copy in the metrics, without the group's id.
@@ -34,15 +34,16 @@ impl CountsByGroup {
         }
     }
 
-    /// Drops the entries without locks that are too old or exceed their memory limit. A leader does not learn that a
-    /// group was deleted, so counts expire no later than a consumer group's offsets do.
+    /// Among the entries whose groups hold no locks, drops those that have not changed for too long, and those beyond
+    /// [`IDLE_BYTES_MAX`]. Entries must expire, because a leader does not learn that a group was deleted. They last at
+    /// most `offsets_retention`, like the offsets of a consumer group.
     fn forget_idle(&mut self, now: Monotonic, offsets_retention: Duration) {
         let mut idle = Vec::from_iter(self.0.iter().filter(|(_, (counts, _))| counts.locked == 0));
         idle.sort_by_key(|(_, (counts, changed))| (counts.given_up == 0, Reverse(*changed)));
         let mut bytes = 0;
         let forgotten = idle.into_iter().filter(|((_, group_id), (_, changed))| {
             bytes += ENTRY_BYTES + group_id.len();
-            bytes > IDLE_BYTES_MAX || now.since(*changed) >= offsets_retention.min(IDLE_KEPT_MAX)
+            bytes > IDLE_BYTES_MAX || now.since(*changed) >= offsets_retention.min(IDLE_COUNTS_RETENTION_MAX)
         });
         for key in Vec::from_iter(forgotten.map(|(key, _)| key.clone())) {
             self.0.remove(&key);
@@ -83,7 +84,7 @@ mod tests {
         }
         all.forget_idle(Monotonic(1), Duration::MAX);
         assert!(all.0.len() <= IDLE_BYTES_MAX / ENTRY_BYTES && all.0.contains_key(&(topic_id, "fails".into())));
-        all.forget_idle(Monotonic(1).after(IDLE_KEPT_MAX), Duration::MAX);
+        all.forget_idle(Monotonic(1).after(IDLE_COUNTS_RETENTION_MAX), Duration::MAX);
         assert_eq!(Vec::from_iter(all.0.keys().map(|(_, group_id)| &**group_id)), ["holds"]);
     }
 

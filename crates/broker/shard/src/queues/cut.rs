@@ -9,37 +9,40 @@ use records::batch::{self, BatchHeader, Compression, SharedBatches, Unpacked};
 use runtime::local::Permit;
 
 use super::Queues;
-use super::stock::{Portion, Stock};
+use super::stock::{BatchStock, LockedPortion};
 
-/// Cutting a batch up to this size saves too little.
-const WHOLE_BATCH_BYTES_MAX: usize = 2 << 10;
-/// For the locked records of one batch, and again for those after them.
-const UNPACKED_BYTES_MAX: usize = 16 << 20;
-/// Below that bound, the limit is this many times the budget `queues`: a sixteenth of the shard's memory. A cut needs three
-/// times the limit for the codec, the decompressed records and the new batch. With the freed buffers that the allocator
-/// keeps, cuts take about ten times the limit. So the limit has no minimum, and a very small shard sends zstd whole.
-const UNPACKED_BYTES_PER_BUDGET_BYTE: usize = 2;
-/// More than this is compressed on another thread.
-const PACKED_HERE_BYTES_MAX: usize = 32 << 10;
+/// A batch up to this size is sent whole, because cutting it down to a fetch's locked records would save too little.
+const UNCUT_BATCH_BYTES_MAX: usize = 2 << 10;
+/// The most bytes that are decompressed for the locked records of one batch. The records after them, which are cached
+/// for later fetches, may take as much again.
+const DECOMPRESSED_PER_CUT_BYTES_MAX: usize = 16 << 20;
+/// The limit for decompressing one batch is this many times the memory budget `queues`, which makes a sixteenth of the
+/// shard's memory, but at most [`DECOMPRESSED_PER_CUT_BYTES_MAX`]. Cutting a batch takes up to ten times the limit:
+/// three times for the codec, the decompressed records and the new batch, and the rest for freed buffers that the
+/// allocator keeps. So the limit has no minimum, and a shard with very little memory sends zstd batches whole.
+const DECOMPRESSED_BYTES_PER_BUDGET_BYTE: usize = 2;
+/// A cut batch up to this size is compressed on the shard's own thread. A larger one goes to the blocking pool.
+const INLINE_COMPRESSION_BYTES_MAX: usize = 32 << 10;
 
-/// Records of a stock's batch that were decompressed for the next fetches.
-pub(super) struct KeptRecords {
+/// Decompressed records of one batch, kept so that the next fetches need not decompress the batch again.
+pub(super) struct CachedDecompressedRecords {
     records: Unpacked,
-    /// The records have their own charge, because no share pays for the stock of a retry.
+    /// Charges the records to the memory budget. They need their own charge, because a stock that was read only to
+    /// redeliver records is not charged to any share-partition.
     _memory: Permit,
 }
 
 impl Queues {
-    pub(super) async fn batches_of(&self, stock: &Stock, portions: &[Portion]) -> SharedBatches {
+    pub(super) async fn cut_to_portions(&self, stock: &BatchStock, portions: &[LockedPortion]) -> SharedBatches {
         let mut batches = SharedBatches::default();
-        let is_whole = |portion: &Portion| codec_to_cut(stock, portion).is_none();
-        let are_joined = |one: &Portion, next: &Portion| {
+        let is_whole = |portion: &LockedPortion| codec_if_worth_cutting(stock, portion).is_none();
+        let are_joined = |one: &LockedPortion, next: &LockedPortion| {
             one.positions.end == next.positions.start && is_whole(one) && is_whole(next)
         };
         for run in portions.chunk_by(are_joined) {
             let first = &run[0];
             let positions = first.positions.start..run[run.len() - 1].positions.end;
-            let cut = match codec_to_cut(stock, first) {
+            let cut = match codec_if_worth_cutting(stock, first) {
                 None => None,
                 Some(Compression::None) => batch::narrowed(&stock.bytes[positions.clone()], &first.offsets),
                 // Boxed to keep the task of each fetch small.
@@ -53,58 +56,61 @@ impl Queues {
         batches
     }
 
-    async fn cut_compressed(&self, stock: &Stock, portion: &Portion, codec: Compression) -> Option<Vec<u8>> {
+    async fn cut_compressed(&self, stock: &BatchStock, portion: &LockedPortion, codec: Compression) -> Option<Vec<u8>> {
         let _decoder = self.decoders.acquire(1).await;
         let position = Some(portion.positions.start);
-        if stock.uncut_position.get() == position {
+        if stock.oversized_batch_position.get() == position {
             return None;
         }
-        let Some(narrowed) = self.unpack(stock, portion).await else {
-            stock.uncut_position.set(position);
+        let Some(narrowed) = self.decompress_portion(stock, portion).await else {
+            stock.oversized_batch_position.set(position);
             return None;
         };
         match narrowed.len() {
             _ if self.cx.config.injected.shares.drop_cut_batch => Some(Vec::new()),
-            ..=PACKED_HERE_BYTES_MAX => batch::packed(&narrowed, codec),
+            ..=INLINE_COMPRESSION_BYTES_MAX => batch::packed(&narrowed, codec),
             _ => self.cx.rt.unblock(move || batch::packed(&narrowed, codec)).await,
         }
     }
 
     /// Returns an uncompressed batch with the portion's records.
-    async fn unpack(&self, stock: &Stock, portion: &Portion) -> Option<Vec<u8>> {
+    async fn decompress_portion(&self, stock: &BatchStock, portion: &LockedPortion) -> Option<Vec<u8>> {
         let wanted = portion.offsets.first()?.start..portion.offsets.last()?.end;
         let has_all =
             |records: &&Unpacked| records.complete.start <= wanted.start && wanted.end <= records.complete.end;
-        if let Some(records) = stock.unpacked.borrow().as_ref().map(|kept| &kept.records).filter(has_all) {
+        if let Some(records) = stock.decompressed.borrow().as_ref().map(|kept| &kept.records).filter(has_all) {
             return records.narrowed(&portion.offsets);
         }
-        // A retry must not displace the new records.
-        stock.unpacked.borrow_mut().take_if(|kept| kept.records.complete.end < wanted.end);
-        let keeps = stock.unpacked.borrow().is_none();
-        let bytes_max = unpacked_bytes_max(self.memory.total());
-        // The other half of the room is for other partitions.
-        let ahead_bytes = if keeps { bytes_max.min(self.room_to_keep() / 2) } else { 0 };
+        // Drop the cached records only if this fetch needs later offsets. A redelivery of earlier offsets leaves them,
+        // because the next fetches will need them.
+        stock.decompressed.borrow_mut().take_if(|kept| kept.records.complete.end < wanted.end);
+        let keeps = stock.decompressed.borrow().is_none();
+        let bytes_max = decompressed_bytes_max(self.memory.total());
+        // Records decompressed for later fetches may take only half of the free cache, to leave room for other
+        // partitions.
+        let ahead_bytes = if keeps { bytes_max.min(self.cache_bytes_left() / 2) } else { 0 };
         let packed = stock.bytes.slice(portion.positions.clone());
         let offsets = portion.offsets.clone();
         let records = self.cx.rt.unblock(move || batch::unpacked(&packed, &offsets, ahead_bytes, bytes_max)).await?;
         let narrowed = records.narrowed(&portion.offsets);
         if keeps
-            && self.may_keep(records.held_bytes())
+            && self.may_cache(records.held_bytes())
             && let Some(memory) = self.memory.try_acquire(records.held_bytes())
         {
-            stock.unpacked.replace(Some(KeptRecords { records, _memory: memory }));
+            stock.decompressed.replace(Some(CachedDecompressedRecords { records, _memory: memory }));
         }
         narrowed
     }
 }
 
-fn unpacked_bytes_max(budget_bytes: usize) -> usize {
-    budget_bytes.saturating_mul(UNPACKED_BYTES_PER_BUDGET_BYTE).min(UNPACKED_BYTES_MAX)
+fn decompressed_bytes_max(budget_bytes: usize) -> usize {
+    budget_bytes.saturating_mul(DECOMPRESSED_BYTES_PER_BUDGET_BYTE).min(DECOMPRESSED_PER_CUT_BYTES_MAX)
 }
 
-/// The codec of the portion's batch; `None`: the batch is small, or the portion has two thirds of its records.
-fn codec_to_cut(stock: &Stock, portion: &Portion) -> Option<Compression> {
-    if portion.positions.len() <= WHOLE_BATCH_BYTES_MAX {
+/// Returns the codec of the portion's batch if the batch should be cut down to the locked records. Returns `None` if it
+/// should be sent whole, because it is small or at least two thirds of its records are locked for this fetch.
+fn codec_if_worth_cutting(stock: &BatchStock, portion: &LockedPortion) -> Option<Compression> {
+    if portion.positions.len() <= UNCUT_BATCH_BYTES_MAX {
         return None;
     }
     let header = BatchHeader::parse(&stock.bytes[portion.positions.clone()]).ok()?;
@@ -129,7 +135,7 @@ mod tests {
         let header = BatchHeader { attributes: Compression::Zstd as i16, ..BatchHeader::parse(&plain).unwrap() };
         let mut packed = Vec::new();
         header.write(&compress(codec, &plain[batch::HEADER_BYTES..]), &mut packed);
-        let bytes_max = unpacked_bytes_max(StoredMemory::new(shard_mib << 20, 1).queues);
+        let bytes_max = decompressed_bytes_max(StoredMemory::new(shard_mib << 20, 1).queues);
         batch::unpacked(&packed, offsets, 0, bytes_max).is_some()
     }
 

@@ -37,10 +37,15 @@ fn last_uploaded(replica: &LocalReplica) -> Option<(LeaderEpoch, i64)> {
 }
 
 impl Queues {
-    /// The offset up to which this leader's log is known to match the log that has the epoch `history`.
-    pub(super) async fn common_end(&self, share: &SharePartition, history: &[Ancestor]) -> Result<i64, ShareError> {
+    /// The offset up to which this leader's log is known to match an earlier leader's log, whose leader epochs and
+    /// their end offsets are given in `history`.
+    pub(super) async fn common_end_offset(
+        &self,
+        share: &SharePartition,
+        history: &[Ancestor],
+    ) -> Result<i64, ShareError> {
         for ancestor in history {
-            if let Some(end) = self.inherited_end(share, ancestor.leader_epoch).await? {
+            if let Some(end) = self.end_shared_with_leader(share, ancestor.leader_epoch).await? {
                 return Ok(end.min(ancestor.end_offset));
             }
         }
@@ -49,7 +54,7 @@ impl Queues {
     }
 
     /// The offset up to which this log matches the log of the leader of `leader_epoch`, or `None` if that is not known.
-    async fn inherited_end(
+    async fn end_shared_with_leader(
         &self,
         share: &SharePartition,
         leader_epoch: LeaderEpoch,
@@ -63,8 +68,8 @@ impl Queues {
         if partition.ok_or(FetchError::NotLeader)?.descends_from(leader_epoch) {
             return Ok(Some(found.map_or(replica.role.offsets().log_end().0, |(_, end)| end)));
         }
-        // The local log reports that every leader epoch before its first one ends at its start, even an epoch that the
-        // store lacks too. Such an answer proves nothing.
+        // Ignore an end offset that the local log only assumes. Asked about any leader epoch before its first one, the
+        // local log answers with its own start offset, even if the remote store does not have that epoch either.
         let is_after_uploads = last_uploaded(&replica).is_some_and(|(last, _)| last < leader_epoch);
         let is_claimed = |end| is_after_uploads && end <= replica.local_start_offset();
         Ok(found.filter(|(found, end)| *found == leader_epoch && !is_claimed(*end)).map(|(_, end)| end))

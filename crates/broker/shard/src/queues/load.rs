@@ -28,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 impl Queues {
     /// Loads the progress, and lets each new session fetch once the coordinator has confirmed that the progress is
     /// still valid. Returns only when the share-partition must end.
-    pub(super) async fn admit_sessions(self: &Rc<Self>, share: &Rc<SharePartition>) -> Result<(), ShareError> {
+    pub(super) async fn load_and_admit_sessions(self: &Rc<Self>, share: &Rc<SharePartition>) -> Result<(), ShareError> {
         loop {
             let is_due =
                 or(share.joined.notified().map(|()| false), self.cx.rt.sleep(CHECK_INTERVAL).map(|()| true)).await;
@@ -38,11 +38,11 @@ impl Queues {
             }
             let ends = self.end_offsets(share)?;
             // The future is boxed, so that the share-partition's task stays small between loads.
-            let loaded = Box::pin(self.load(share)).await?;
+            let loaded = Box::pin(self.load_progress(share)).await?;
             let state_epoch = share.state.borrow().writer.as_ref().map(ProgressWriter::state_epoch);
             match state_epoch {
-                None => Box::pin(self.begin(share, loaded, ends)).await?,
-                Some(state_epoch) if state_epoch == loaded.state_epoch => share.confirmed_ends.set(ends),
+                None => Box::pin(self.build_queue(share, loaded, ends)).await?,
+                Some(state_epoch) if state_epoch == loaded.state_epoch => share.ends_before_reset_check.set(ends),
                 Some(_) => {
                     self.on_fenced(share);
                     return Err(ShareError::Fenced);
@@ -54,7 +54,7 @@ impl Queues {
         }
     }
 
-    async fn load(&self, share: &SharePartition) -> Result<Loaded, ShareError> {
+    async fn load_progress(&self, share: &SharePartition) -> Result<Loaded, ShareError> {
         let SharePartition { partition, leader_epoch, .. } = share;
         let mut backoff = BACKOFF;
         loop {
@@ -73,7 +73,7 @@ impl Queues {
 
     /// Builds the queue from the loaded progress, or chooses the group's start if there is none. Returns once any
     /// change to the progress is stored.
-    async fn begin(
+    async fn build_queue(
         self: &Rc<Self>,
         share: &Rc<SharePartition>,
         loaded: Loaded,
@@ -89,7 +89,7 @@ impl Queues {
                 } else {
                     Queue::new(progress, config, injected)
                 };
-                queue.truncate(self.common_end(share, &progress.lineage).await?);
+                queue.truncate(self.common_end_offset(share, &progress.lineage).await?);
                 if queue.end_offset() < progress.end_offset {
                     tracing::warn!(
                         "{}: share group {:?} goes back from offset {} to {}, because the log may have other records \
@@ -104,7 +104,7 @@ impl Queues {
             }
             None => Queue::starting_at(self.choose_start(share).await?, config, injected),
         };
-        share.confirmed_ends.set(EndOffsets { delivered_end_offset: queue.end_offset(), ..ends });
+        share.ends_before_reset_check.set(EndOffsets { delivered_end_offset: queue.end_offset(), ..ends });
         let coordinator =
             offsets_topic(&self.cx.image()).ok_or(ShareError::UnknownGroup)?.partition_for(&share.group_id);
         let change = queue.changes();
@@ -120,8 +120,8 @@ impl Queues {
         share.stored(change).await
     }
 
-    /// Whether the progress comes from a reset that no leader answered, and so names only one leader epoch, while this
-    /// log knows earlier ones.
+    /// Whether this log can add earlier leader epochs to the progress's epoch history. The history has just one epoch
+    /// if the group's offsets were reset while the partition's leader did not answer.
     fn can_complete_epoch_history(&self, share: &SharePartition, progress: &Progress) -> Result<bool, ShareError> {
         let replica = self.replicas.led(share.partition, None)?;
         let ([only], []) = (&progress.lineage[..], &progress.unfinished[..]) else { return Ok(false) };

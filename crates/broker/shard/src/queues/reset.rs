@@ -14,8 +14,9 @@ use mesh::message::ShareError;
 use super::Queues;
 use super::share::SharePartition;
 
-/// How far a group's deliveries and the readable log had come just before a call to the coordinator. If the call
-/// confirms the group's state epoch, any reset has happened after these offsets were noted.
+/// The end of a share group's delivered records and the end of the readable log, noted just before a call to the
+/// coordinator. If the call shows that the group has not been reset, then any later reset has happened after the log
+/// reached these offsets.
 #[derive(Clone, Copy, Default)]
 pub(super) struct EndOffsets {
     pub(super) delivered_end_offset: i64,
@@ -33,21 +34,25 @@ impl Queues {
         })
     }
 
-    /// Ends a share-partition whose group has been reset or deleted. If it has delivered new records since the
-    /// coordinator last confirmed it, a successor stores the group's start at once, because the consumer may never
-    /// fetch again.
+    /// Ends a share-partition whose group has been reset or deleted. If it has delivered new records since the last
+    /// check for a reset, a new share-partition is created at once, and stores a start offset that does not skip those
+    /// records. That cannot be left to the next fetch, because the consumer may never fetch again.
     pub(super) fn on_fenced(self: &Rc<Self>, share: &Rc<SharePartition>) {
-        let confirmed_ends = share.confirmed_ends.get();
-        let is_listed =
-            self.find(&share.group_id, share.partition).ok().flatten().is_some_and(|it| Rc::ptr_eq(&it, share));
-        let has_delivered =
-            self.end_offsets(share).is_ok_and(|now| now.delivered_end_offset > confirmed_ends.delivered_end_offset);
-        self.end(share, ShareError::Fenced);
+        let ends_before_reset_check = share.ends_before_reset_check.get();
+        let is_listed = self
+            .find_share_partition(&share.group_id, share.partition)
+            .ok()
+            .flatten()
+            .is_some_and(|it| Rc::ptr_eq(&it, share));
+        let has_delivered = self
+            .end_offsets(share)
+            .is_ok_and(|now| now.delivered_end_offset > ends_before_reset_check.delivered_end_offset);
+        self.end_share_partition(share, ShareError::Fenced);
         if is_listed
             && has_delivered
             && let Ok(successor) = self.create(&share.group_id, share.partition)
         {
-            successor.state.borrow_mut().start_max = Some(confirmed_ends.readable_end_offset);
+            successor.state.borrow_mut().start_max = Some(ends_before_reset_check.readable_end_offset);
             successor.joined.notify();
         }
     }

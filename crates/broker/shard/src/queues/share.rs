@@ -19,7 +19,7 @@ use runtime::local::{Notify, Permit, Pulse};
 
 use super::Queues;
 use super::reset::EndOffsets;
-use super::stock::Stock;
+use super::stock::BatchStock;
 use super::store::ProgressWriter;
 use crate::replicas::LocalReplica;
 
@@ -44,8 +44,8 @@ pub(super) struct SharePartition {
     pub(super) written: Pulse,
     /// Notified when a new session has joined, so that the progress is loaded or checked for it.
     pub(super) joined: Notify,
-    /// The offsets from just before the last call in which the coordinator confirmed that the group was not reset.
-    pub(super) confirmed_ends: Cell<EndOffsets>,
+    /// The end offsets from just before the last call in which the coordinator confirmed that the group was not reset.
+    pub(super) ends_before_reset_check: Cell<EndOffsets>,
     /// Wakes the task that runs the share-partition's timers.
     moved: Rc<Notify>,
     /// Why the share-partition has ended, once it has.
@@ -60,7 +60,7 @@ pub(super) struct SharePartitionState {
     /// The sessions that fetch from the partition, in the order in which they get records.
     pub(super) line: Line<Rc<Notify>>,
     /// The batches of the last read, kept for the next fetches.
-    pub(super) stock: Option<Rc<Stock>>,
+    pub(super) stock: Option<Rc<BatchStock>>,
     /// The log's end when the share-partition was created. A group without a stored start begins no later than here, so
     /// that `latest` skips no record that arrives during the load. While this is set, the share-partition stays even
     /// without sessions, because its first session may leave before the load ends.
@@ -69,7 +69,7 @@ pub(super) struct SharePartitionState {
     /// The version of the metadata from which `config` was read.
     image_version: u64,
     /// The number of offsets that could be locked now.
-    pub(super) available: usize,
+    pub(super) lockable_offsets: usize,
     /// The number of locked records that the shard's metric has counted for this share-partition.
     locked: usize,
     /// When the share-partition's timer fires next.
@@ -95,7 +95,7 @@ impl SharePartitionState {
     }
 
     pub(super) fn allowance(&self, holder: Holder) -> usize {
-        self.line.allowance(holder, self.available, self.config.locks_max)
+        self.line.allowance(holder, self.lockable_offsets, self.config.locks_max)
     }
 
     fn stored(&self) -> u64 {
@@ -117,7 +117,11 @@ impl SharePartitionState {
 
 impl Queues {
     /// Returns the group's share-partition for the current leader epoch, if there is one.
-    pub(super) fn find(&self, group_id: &str, id: PartitionId) -> Result<Option<Rc<SharePartition>>, ShareError> {
+    pub(super) fn find_share_partition(
+        &self,
+        group_id: &str,
+        id: PartitionId,
+    ) -> Result<Option<Rc<SharePartition>>, ShareError> {
         let leader_epoch = self.replicas.led(id, None)?.role.leader_epoch();
         let share = self.groups.borrow().get(group_id).and_then(|shares| shares.get(&id).cloned());
         Ok(share.filter(|share| share.leader_epoch == leader_epoch))
@@ -130,7 +134,8 @@ impl Queues {
         id: PartitionId,
         records_max: Option<usize>,
     ) -> Result<Rc<SharePartition>, ShareError> {
-        let share = self.find(&session.group_id, id)?.map_or_else(|| self.create(&session.group_id, id), Ok)?;
+        let share =
+            self.find_share_partition(&session.group_id, id)?.map_or_else(|| self.create(&session.group_id, id), Ok)?;
         share.ended.get().map_or(Ok(()), Err)?;
         let state = &mut *share.state.borrow_mut();
         if !state.line.has(session.holder) {
@@ -152,16 +157,16 @@ impl Queues {
         share.ended.get().map_or(Ok(()), Err)?;
         let replica = self.replicas.serving(share.partition);
         let Some(replica) = replica.as_deref().filter(|it| it.role.leader_epoch() == share.leader_epoch) else {
-            self.end(share, FetchError::NotLeader.into());
+            self.end_share_partition(share, FetchError::NotLeader.into());
             return Err(FetchError::NotLeader.into());
         };
         let now = self.cx.rt.now();
         let state = &mut *share.state.borrow_mut();
-        self.advance(now, share, state, replica);
-        self.call_sessions(now, state, replica);
+        self.refresh_queue(now, share, state, replica);
+        self.wake_waiting_sessions(now, state, replica);
         let outcome = change(state);
-        self.account(share, state);
-        self.call_sessions(now, state, replica);
+        self.update_memory_and_metrics(share, state);
+        self.wake_waiting_sessions(now, state, replica);
         self.store_changes(now, share, state);
         if state.is_unused() || state.next_due().is_some_and(|due| due < state.timer) {
             share.moved.notify();
@@ -170,15 +175,15 @@ impl Queues {
     }
 
     /// Ends a share-partition: drops its locks, and answers all calls that wait for it. The next fetch creates a new
-    /// one. After a failed load, fetches first get the error for a moment.
-    pub(super) fn end(&self, share: &Rc<SharePartition>, why: ShareError) {
+    /// one. But if loading the progress has failed, fetches first get that error for [`FAILURE_KEPT`].
+    pub(super) fn end_share_partition(&self, share: &Rc<SharePartition>, why: ShareError) {
         share.ended.set(share.ended.get().or(Some(why)));
         let state = &mut *share.state.borrow_mut();
         if state.queue.take().is_some() {
-            self.remove(share);
+            self.remove_share_partition(share);
         }
         std::mem::take(&mut state.line).into_waiting().for_each(|waker| waker.notify());
-        self.account(share, state);
+        self.update_memory_and_metrics(share, state);
         share.written.beat();
         share.moved.notify();
     }
@@ -205,7 +210,7 @@ impl Queues {
             }),
             config,
             image_version: image.version(),
-            available: 0,
+            lockable_offsets: 0,
             locked: 0,
             timer: Monotonic(0),
             memory: self.take_memory(share_bytes(group_id))?,
@@ -217,7 +222,7 @@ impl Queues {
             state: RefCell::new(state),
             written: Pulse::default(),
             joined: Notify::default(),
-            confirmed_ends: Cell::default(),
+            ends_before_reset_check: Cell::default(),
             moved: Rc::default(),
             ended: Cell::new(None),
         });
@@ -228,25 +233,26 @@ impl Queues {
     }
 
     async fn run(self: Rc<Self>, share: Rc<SharePartition>) {
-        let work = or(self.keep_time(&share), self.admit_sessions(&share));
-        let outcome = self.replicas.watching(share.partition, share.moved.clone(), work).await;
-        self.end(&share, outcome.err().unwrap_or(ShareError::NotHeld));
+        let work = or(self.run_timers(&share), self.load_and_admit_sessions(&share));
+        let outcome = self.replicas.with_offset_watch(share.partition, share.moved.clone(), work).await;
+        self.end_share_partition(&share, outcome.err().unwrap_or(ShareError::NotHeld));
         if outcome.is_err() {
             self.cx.rt.sleep(FAILURE_KEPT).await;
         }
-        self.remove(&share);
+        self.remove_share_partition(&share);
         share.state.borrow_mut().memory.resize(0);
         self.cx.metrics.queue_memory.set_size(self.memory.used());
     }
 
     /// Runs the timers of a share-partition. Returns when it is unused, or has ended.
-    async fn keep_time(self: &Rc<Self>, share: &Rc<SharePartition>) -> Result<(), ShareError> {
+    async fn run_timers(self: &Rc<Self>, share: &Rc<SharePartition>) -> Result<(), ShareError> {
         let created = self.cx.rt.now();
         loop {
             let now = self.cx.rt.now();
             self.update(share, |state| {
                 state.line.forget_idle(now.before(SESSION_IDLE_MAX));
-                // A share-partition without sessions stops waiting for its coordinator after a while.
+                // Let a share-partition end that has no sessions and is still waiting for its progress to load after
+                // `SESSION_IDLE_MAX`. Only `start_max` keeps it from counting as unused.
                 state.start_max.take_if(|_| state.line.sessions() == 0 && now.since(created) >= SESSION_IDLE_MAX);
             })?;
             if share.state.borrow().is_unused() {
@@ -258,7 +264,7 @@ impl Queues {
         }
     }
 
-    fn remove(&self, share: &Rc<SharePartition>) {
+    fn remove_share_partition(&self, share: &Rc<SharePartition>) {
         let groups = &mut *self.groups.borrow_mut();
         let Some(shares) = groups.get_mut(&share.group_id) else { return };
         if shares.get(&share.partition).is_some_and(|listed| Rc::ptr_eq(listed, share)) {
@@ -270,7 +276,13 @@ impl Queues {
     }
 
     /// Brings the queue up to date with the time, the log start and the group's config.
-    fn advance(&self, now: Monotonic, share: &SharePartition, state: &mut SharePartitionState, replica: &LocalReplica) {
+    fn refresh_queue(
+        &self,
+        now: Monotonic,
+        share: &SharePartition,
+        state: &mut SharePartitionState,
+        replica: &LocalReplica,
+    ) {
         let image = self.cx.view.borrow_image();
         if std::mem::replace(&mut state.image_version, image.version()) != image.version() {
             state.config = self.cx.config.broker.share_config(image.group_configs(&share.group_id));
@@ -281,19 +293,21 @@ impl Queues {
     }
 
     /// Counts the records that could be locked now, and wakes the waiting sessions that get them.
-    fn call_sessions(&self, now: Monotonic, state: &mut SharePartitionState, replica: &LocalReplica) {
+    fn wake_waiting_sessions(&self, now: Monotonic, state: &mut SharePartitionState, replica: &LocalReplica) {
         let is_loading =
             |offset| replica.is_only_in_store(offset) && self.replicas.remote.is_pending(replica.id, offset);
         let queue = state.queue.as_ref().filter(|queue| !queue.next_offset().is_some_and(is_loading));
         let available = queue.map_or(0, |it| it.available(replica.readable_end(state.isolation())));
-        // Locks leave the last quarter of the budget to new share-partitions and sessions.
+        // New locks may not use the last quarter of the memory budget, which is kept for new share-partitions and
+        // sessions. Even so, each share-partition may always hold `LOCKS_MIN` locks, whose memory it was charged at its
+        // creation.
         let affordable = self.memory.left().saturating_sub(self.memory.total() / 4) / LOCK_BYTES;
-        state.available = available.min(affordable.max(LOCKS_MIN.saturating_sub(state.locked)));
-        state.line.call(now, state.available, state.config.locks_max, |waker| waker.notify());
+        state.lockable_offsets = available.min(affordable.max(LOCKS_MIN.saturating_sub(state.locked)));
+        state.line.call(now, state.lockable_offsets, state.config.locks_max, |waker| waker.notify());
     }
 
     /// Updates the share-partition's charge in the memory budget, and the metrics of its locks and outcomes.
-    fn account(&self, share: &SharePartition, state: &mut SharePartitionState) {
+    fn update_memory_and_metrics(&self, share: &SharePartition, state: &mut SharePartitionState) {
         let metrics = &self.cx.metrics;
         let queue = state.queue.as_ref();
         state.stock.take_if(|stock| queue.is_none_or(|queue| !stock.offsets.contains(&queue.end_offset())));

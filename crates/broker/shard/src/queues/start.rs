@@ -18,29 +18,31 @@ use model::{Monotonic, PartitionId};
 
 use super::share::{SharePartition, isolation};
 use super::{BACKOFF, Queues, epoch_history};
-use crate::calls::STARTS_WAIT;
+use crate::calls::SHARE_STARTS_WAIT;
 
 const SLOW_SEARCHES_MAX: usize = 64;
-/// For how long the answer of a slow search waits for the next heartbeat.
-const ANSWER_KEPT: Duration = Duration::from_secs(60);
+/// How long a start offset that a slow search has found is kept, so that a later heartbeat of the group can fetch it.
+const FOUND_START_KEPT_FOR: Duration = Duration::from_secs(60);
 
 type StartSearch = Shared<LocalBoxFuture<'static, Option<Start>>>;
 
 /// A search by time for a group's start that goes on after its call has timed out.
-pub(super) struct SlowSearch {
-    question: (PartitionId, StartQuery),
+pub(super) struct SlowStartSearch {
+    partition_and_query: (PartitionId, StartQuery),
     search: StartSearch,
 }
 
 impl Queues {
     /// Finds where a share group starts in each of the partitions. A partition is left out if this shard does not lead
     /// it, or cannot tell yet.
-    pub(crate) async fn find_starts(self: &Rc<Self>, FindStarts(parts): FindStarts) -> Starts {
-        let until = self.cx.rt.now().after(STARTS_WAIT / 2);
+    pub(crate) async fn find_share_starts(self: &Rc<Self>, FindStarts(parts): FindStarts) -> Starts {
+        let until = self.cx.rt.now().after(SHARE_STARTS_WAIT / 2);
         let mut starts = Starts::new();
         for (id, query) in parts {
             let start = match query {
-                StartQuery::First { first_offset: FirstOffset::Age { .. }, .. } => self.search(id, query, until).await,
+                StartQuery::First { first_offset: FirstOffset::Age { .. }, .. } => {
+                    self.search_start_by_time(id, query, until).await
+                }
                 StartQuery::First { .. } | StartQuery::Reset { .. } => self.clone().find_start(id, query).await,
             };
             starts.extend(start.map(|start| (id, start)));
@@ -50,28 +52,39 @@ impl Queues {
     }
 
     /// Finds a start by time, or joins the running search for it. Returns `None` if there is no answer by `until`.
-    async fn search(self: &Rc<Self>, id: PartitionId, query: StartQuery, until: Monotonic) -> Option<Start> {
-        let question = (id, query);
-        let begun = self.slow_searches.borrow().iter().find(|it| it.question == question).map(|it| it.search.clone());
+    async fn search_start_by_time(
+        self: &Rc<Self>,
+        id: PartitionId,
+        query: StartQuery,
+        until: Monotonic,
+    ) -> Option<Start> {
+        let partition_and_query = (id, query);
+        let begun = self
+            .slow_start_searches
+            .borrow()
+            .iter()
+            .find(|it| it.partition_and_query == partition_and_query)
+            .map(|it| it.search.clone());
         let search = begun.unwrap_or_else(|| self.clone().find_start(id, query).boxed_local().shared());
         let answer = or(search.clone().map(Some), self.cx.rt.sleep_until(until).map(|()| None)).await;
-        let mut slow = self.slow_searches.borrow_mut();
+        let mut slow = self.slow_start_searches.borrow_mut();
         if answer.is_some() {
-            slow.retain(|it| it.question != question);
-        } else if slow.len() < SLOW_SEARCHES_MAX && slow.iter().all(|it| it.question != question) {
-            slow.push(SlowSearch { question, search: search.clone() });
+            slow.retain(|it| it.partition_and_query != partition_and_query);
+        } else if slow.len() < SLOW_SEARCHES_MAX && slow.iter().all(|it| it.partition_and_query != partition_and_query)
+        {
+            slow.push(SlowStartSearch { partition_and_query, search: search.clone() });
             drop(slow);
-            self.cx.rt.spawn(self.clone().finish_search(search));
+            self.cx.rt.spawn(self.clone().finish_slow_search(search));
         }
         answer?
     }
 
     /// Completes a slow search, and keeps its answer for a later call.
-    async fn finish_search(self: Rc<Self>, search: StartSearch) {
+    async fn finish_slow_search(self: Rc<Self>, search: StartSearch) {
         if search.clone().await.is_some() {
-            self.cx.rt.sleep(ANSWER_KEPT).await;
+            self.cx.rt.sleep(FOUND_START_KEPT_FOR).await;
         }
-        self.slow_searches.borrow_mut().retain(|it| !it.search.ptr_eq(&search));
+        self.slow_start_searches.borrow_mut().retain(|it| !it.search.ptr_eq(&search));
     }
 
     async fn find_start(self: Rc<Self>, id: PartitionId, query: StartQuery) -> Option<Start> {
@@ -79,7 +92,7 @@ impl Queues {
         let offset = match query {
             StartQuery::Reset { offset } => offset,
             StartQuery::First { first_offset, reads_committed } => {
-                self.first_offset(id, first_offset, reads_committed).await.ok()?
+                self.resolve_first_offset(id, first_offset, reads_committed).await.ok()?
             }
         };
         let replica = self.replicas.led(id, Some(leader_epoch)).ok()?;
@@ -91,12 +104,12 @@ impl Queues {
         let read_config = || self.cx.config.broker.share_config(self.cx.image().group_configs(&share.group_id));
         let mut backoff = BACKOFF;
         // Any start but `earliest` skips records, so first make sure that this shard has the group's current config.
-        while read_config().first_offset != FirstOffset::Earliest && !self.cx.await_current().await {
+        while read_config().first_offset != FirstOffset::Earliest && !self.cx.await_current_metadata().await {
             self.cx.rt.sleep(backoff.pause()).await;
         }
         let config = read_config();
         loop {
-            match self.first_offset(share.partition, config.first_offset, config.reads_committed).await {
+            match self.resolve_first_offset(share.partition, config.first_offset, config.reads_committed).await {
                 Ok(first) => return Ok(first.min(share.state.borrow().start_max.unwrap_or(first))),
                 Err(ListOffsetsError::Fetch(error)) => return Err(error.into()),
                 Err(ListOffsetsError::OffsetNotAvailable) => self.cx.rt.sleep(backoff.pause()).await,
@@ -104,7 +117,7 @@ impl Queues {
         }
     }
 
-    async fn first_offset(
+    async fn resolve_first_offset(
         &self,
         partition: PartitionId,
         first: FirstOffset,
@@ -115,7 +128,8 @@ impl Queues {
             let part = ListOffsetsPart { partition, query, isolation, current_leader_epoch: None };
             self.reads.list_offsets(vec![part]).await.remove(0)
         };
-        // The end is found first, so that no record is skipped that arrives during a search without a result.
+        // The log's end is the fallback if no record is new enough. It is looked up before the search by time, so that
+        // the group does not skip records that are appended during the search.
         let end = find(OffsetQuery::Latest).await?.expect("a log has an end");
         let query = match first {
             FirstOffset::Latest => return Ok(end.offset),

@@ -16,17 +16,18 @@ use records::batch::RecordRuns;
 use records::compression::Decoder;
 use runtime::local::Budget;
 
-use super::cut::KeptRecords;
+use super::cut::CachedDecompressedRecords;
 use crate::reads::Limit;
 
-/// A stock takes no further batch once this many bytes were decompressed to find the records of compacted batches.
+/// Reading batches into a [`BatchStock`] stops once this many bytes were decompressed. Compacted batches are
+/// decompressed to find out which of their offsets still have records.
 const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
-/// The most runs of consecutive offsets that a stock lists for compacted batches. The stock ends where it reaches this
-/// number, even within a batch.
+/// The most ranges of consecutive offsets that a [`BatchStock`] lists for compacted batches, whose offsets have gaps.
+/// Offsets after the last such range are left for the next read, even in the middle of a batch.
 const RUNS_MAX: usize = 8_192;
 
 /// The batches of one read from the log, from which several fetches of a share group are served.
-pub(super) struct Stock {
+pub(super) struct BatchStock {
     pub(super) offsets: Range<i64>,
     pub(super) isolation: Isolation,
     /// The offsets of the batches that have records for consumers. A compacted batch has an entry for each run of
@@ -36,30 +37,31 @@ pub(super) struct Stock {
     positions: Vec<Range<usize>>,
     pub(super) bytes: Bytes,
     /// Decompressed records of the latest batch that was cut down to a fetch's records, kept for the next fetches.
-    pub(super) unpacked: RefCell<Option<KeptRecords>>,
+    pub(super) decompressed: RefCell<Option<CachedDecompressedRecords>>,
     /// The position in `bytes` of a batch that is too large to decompress, and so is sent whole.
-    pub(super) uncut_position: Cell<Option<usize>>,
+    pub(super) oversized_batch_position: Cell<Option<usize>>,
     pub(super) held_bytes: usize,
 }
 
 /// The records of one batch that a fetch has locked.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Portion {
-    /// Where the batch is in [`Stock::bytes`].
+pub(super) struct LockedPortion {
+    /// Where the batch is in [`BatchStock::bytes`].
     pub(super) positions: Range<usize>,
     pub(super) offsets: Vec<Range<i64>>,
 }
 
-impl Stock {
-    /// Lists the offsets in `fetched` that have records for consumers. To look into a compacted batch, this acquires
-    /// one of `decoders`, and awaits `pause` between pieces of the batch.
+impl BatchStock {
+    /// Builds the stock from the read `fetched`, and lists the offsets that have records for consumers. A compacted
+    /// batch must be decompressed for that, which takes a permit from `decoders`. `pause` is awaited between its
+    /// pieces, so that other tasks can run.
     pub(super) async fn new(
         offset: i64,
         isolation: Isolation,
         fetched: &Fetched,
         decoders: &Budget,
         pause: impl AsyncFn(),
-    ) -> Stock {
+    ) -> BatchStock {
         let mut batches = Vec::<Range<i64>>::new();
         let mut positions = Vec::new();
         let mut position = 0;
@@ -112,14 +114,14 @@ impl Stock {
             position += header.batch_bytes;
         }
         let held_bytes = fetched.records.held_bytes() + 2 * batches.capacity() * size_of::<Range<i64>>();
-        Stock {
+        BatchStock {
             offsets,
             isolation,
             batches,
             positions,
             bytes,
-            unpacked: RefCell::default(),
-            uncut_position: Cell::new(None),
+            decompressed: RefCell::default(),
+            oversized_batch_position: Cell::new(None),
             held_bytes,
         }
     }
@@ -137,8 +139,8 @@ impl Stock {
     }
 
     /// Groups the offsets of `deliveries`, from `from_offset` on, by the batches that have them.
-    pub(super) fn portions(&self, deliveries: &[Delivery], from_offset: i64) -> Vec<Portion> {
-        let mut portions = Vec::<Portion>::new();
+    pub(super) fn group_by_batch(&self, deliveries: &[Delivery], from_offset: i64) -> Vec<LockedPortion> {
+        let mut portions = Vec::<LockedPortion>::new();
         for Delivery { offsets, .. } in deliveries.iter().filter(|it| it.offsets.end > from_offset) {
             let start = offsets.start.max(from_offset);
             for index in self.index_of(start)..=self.index_of(offsets.end - 1) {
@@ -146,7 +148,7 @@ impl Stock {
                 let locked = start.max(self.batches[index].start)..offsets.end.min(self.batches[index].end);
                 match portions.last_mut().filter(|last| last.positions == positions) {
                     Some(last) => last.offsets.push(locked),
-                    None => portions.push(Portion { positions, offsets: Vec::from([locked]) }),
+                    None => portions.push(LockedPortion { positions, offsets: Vec::from([locked]) }),
                 }
             }
         }
@@ -169,8 +171,8 @@ mod tests {
 
     use super::*;
 
-    fn stock(offset: i64, isolation: Isolation, fetched: &Fetched) -> Stock {
-        block_on(Stock::new(offset, isolation, fetched, &Budget::new(1), async || {}))
+    fn stock(offset: i64, isolation: Isolation, fetched: &Fetched) -> BatchStock {
+        block_on(BatchStock::new(offset, isolation, fetched, &Budget::new(1), async || {}))
     }
 
     /// One compressed batch with `count` records, at the even offsets.
@@ -203,8 +205,8 @@ mod tests {
         let fetched = compacted(2, &vec![0; DECOMPRESSED_BYTES_MAX]);
         let stock = stock(0, Isolation::ReadUncommitted, &fetched);
         assert_eq!(stock.batches, [0..1, 2..3]);
-        let portions = stock.portions(&[0..1, 2..3].map(|offsets| Delivery { offsets, count: 1 }), 0);
-        assert_eq!(portions, [Portion { positions: 0..fetched.records.len(), offsets: vec![0..1, 2..3] }]);
+        let portions = stock.group_by_batch(&[0..1, 2..3].map(|offsets| Delivery { offsets, count: 1 }), 0);
+        assert_eq!(portions, [LockedPortion { positions: 0..fetched.records.len(), offsets: vec![0..1, 2..3] }]);
     }
 
     #[test]
@@ -229,7 +231,7 @@ mod tests {
         let stock = stock(0, Isolation::ReadCommitted, &fetched);
         assert_eq!(stock.batches, [0..1, 3..4, 7..8]);
         assert_eq!(stock.within(1, Limit { bytes: 100, first_batch_bytes: None }), Ok(1..7));
-        let portions = stock.portions(&[0..1, 7..8].map(|offsets| Delivery { offsets, count: 1 }), 0);
+        let portions = stock.group_by_batch(&[0..1, 7..8].map(|offsets| Delivery { offsets, count: 1 }), 0);
         assert!(portions.into_iter().map(|it| &stock.bytes[it.positions]).eq([&log[0][..], &log[7]]));
     }
 }

@@ -79,7 +79,11 @@ impl Queues {
             self.cx.rt.spawn(self.clone().write_to(writer.coordinator));
             VecDeque::new()
         };
-        self.unstored.borrow_mut().entry(writer.coordinator).or_insert_with(start).push_back(share.clone());
+        self.unstored_by_coordinator
+            .borrow_mut()
+            .entry(writer.coordinator)
+            .or_insert_with(start)
+            .push_back(share.clone());
     }
 
     async fn write_to(self: Rc<Self>, coordinator: PartitionId) {
@@ -88,9 +92,11 @@ impl Queues {
             let mut writes = Vec::new();
             let mut bytes = 0;
             while bytes < CALL_BYTES
-                && let Some(share) = self.unstored.borrow_mut().get_mut(&coordinator).and_then(VecDeque::pop_front)
+                && let Some(share) =
+                    self.unstored_by_coordinator.borrow_mut().get_mut(&coordinator).and_then(VecDeque::pop_front)
             {
-                let (Some((write, change)), Ok(ends)) = (self.plan_write(&share), self.end_offsets(&share)) else {
+                let (Some((write, change)), Ok(ends)) = (self.plan_progress_write(&share), self.end_offsets(&share))
+                else {
                     continue;
                 };
                 bytes += size_of_val(&write) + write.group_id.len() + size_of_val(&write.progress.unfinished[..]);
@@ -99,19 +105,19 @@ impl Queues {
                 writes.push(write);
             }
             if writes.is_empty() {
-                self.unstored.borrow_mut().remove(&coordinator);
+                self.unstored_by_coordinator.borrow_mut().remove(&coordinator);
                 return;
             }
             let outcomes = self.calls.store_progress(writes, self.cx.rt.now().after(ATTEMPT_MAX)).await;
             for ((share, change, ends), outcome) in shares.into_iter().zip(outcomes) {
-                self.on_written(&share, change, ends, outcome);
+                self.on_progress_written(&share, change, ends, outcome);
             }
         }
     }
 
     /// Returns the write of a share-partition's progress and the number of the last change in it, unless the
     /// share-partition or its leadership has ended.
-    fn plan_write(&self, share: &SharePartition) -> Option<(StoreProgress, u64)> {
+    fn plan_progress_write(&self, share: &SharePartition) -> Option<(StoreProgress, u64)> {
         let partition = share.partition;
         let leader_epoch = share.leader_epoch;
         let state = share.state.borrow();
@@ -126,7 +132,7 @@ impl Queues {
         Some((StoreProgress { group_id, partition, leader_epoch, state_epoch, number, progress }, queue.changes()))
     }
 
-    fn on_written(
+    fn on_progress_written(
         self: &Rc<Self>,
         share: &Rc<SharePartition>,
         change: u64,
@@ -143,10 +149,10 @@ impl Queues {
                 Err(_) => writer.retry_at = Some(self.cx.rt.now().after(writer.backoff.pause())),
             }
         }
-        share.confirmed_ends.update(|before| outcome.map_or(before, |()| ends));
+        share.ends_before_reset_check.update(|before| outcome.map_or(before, |()| ends));
         match outcome.err().and_then(refusal) {
             Some(ShareError::Fenced) => self.on_fenced(share),
-            Some(refusal) => self.end(share, refusal),
+            Some(refusal) => self.end_share_partition(share, refusal),
             None => _ = self.update(share, |_| {}),
         }
         share.written.beat();

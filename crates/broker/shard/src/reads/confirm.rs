@@ -34,9 +34,11 @@ impl Reads {
     pub(crate) async fn confirm(&self, ids: &[PartitionId]) -> Vec<bool> {
         let deadline = self.cx.rt.now().after(limits::CONFIRMATION_MAX);
         let mut proofs: Vec<Proof> = ids.iter().map(|id| self.begin_proof(*id)).collect();
-        let (changed, parked) = (Rc::new(Notify::default()), Vec::from_iter(proofs.iter().filter_map(Proof::readers)));
+        let changed = Rc::new(Notify::default());
+        let parked = Vec::from_iter(proofs.iter().filter_map(Proof::follower_readers));
         parked.iter().for_each(|readers| readers.park(OffsetWaiter::Task(changed.clone())));
-        let is_current = proofs.iter().any(|proof| matches!(proof, Proof::Led)) && self.cx.await_current().await;
+        let is_current =
+            proofs.iter().any(|proof| matches!(proof, Proof::Led)) && self.cx.await_current_metadata().await;
         loop {
             let steps = ids.iter().zip(proofs);
             proofs =
@@ -70,14 +72,14 @@ impl Reads {
             }
             Proof::Asked(readers, question) => match readers.answer_to(question) {
                 Some(answer) => (readers, answer.high_watermark),
-                None if table.following(id).is_some_and(|it| it.has(&readers)) => {
+                None if table.following(id).is_some_and(|it| it.has_readers(&readers)) => {
                     return Proof::Asked(readers, question);
                 }
                 None => return Proof::Ended(false),
             },
             Proof::Told(readers, offset) => (readers, Some(offset)),
         };
-        match (table.following(id).filter(|following| following.has(&readers)), confirmed) {
+        match (table.following(id).filter(|following| following.has_readers(&readers)), confirmed) {
             (Some(_), Some(_)) if self.cx.config.injected.read_before_confirmed_offset => Proof::Ended(true),
             (Some(following), Some(offset)) if following.follower.offsets().high_watermark().0 < offset => {
                 Proof::Told(readers, offset)
@@ -88,7 +90,7 @@ impl Reads {
 }
 
 impl Proof {
-    fn readers(&self) -> Option<Rc<FollowerReaders>> {
+    fn follower_readers(&self) -> Option<Rc<FollowerReaders>> {
         match self {
             Proof::Asked(readers, _) | Proof::Told(readers, _) => Some(readers.clone()),
             Proof::Led | Proof::Ended(_) => None,

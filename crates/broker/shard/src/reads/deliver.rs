@@ -12,11 +12,11 @@ use super::{Limit, Reads};
 
 impl Reads {
     /// Sends new records to the subscribed fetch sessions, for as long as the shard lives.
-    pub(crate) async fn deliver(self) {
+    pub(crate) async fn push_to_subscribers(self) {
         loop {
-            for subscriber in self.subscriptions.next_announced().await {
+            for subscriber in self.subscriptions.next_awaiting_report().await {
                 self.subscriptions
-                    .report_changes(subscriber, |part, reader, feed| self.read_at_once(part, reader, feed));
+                    .report_changes(subscriber, |part, reader, feed| self.read_without_waiting(part, reader, feed));
                 if subscriber.0 != self.cx.id {
                     self.cx.metrics.cross_shard_call();
                 }
@@ -26,11 +26,13 @@ impl Reads {
     }
 
     /// Reads a partition to its end, if that needs no wait and the session's feed has room for the records.
-    fn read_at_once(&self, part: FetchPart, reader: &Reader, feed: &FeedSender) -> Option<Fetched> {
+    fn read_without_waiting(&self, part: FetchPart, reader: &Reader, feed: &FeedSender) -> Option<Fetched> {
         let bytes = self.bytes_in_memory(&part, reader.isolation).filter(|bytes| feed.has_room_for(*bytes))?;
-        // The session applies the client's limits, which may have changed since the subscription began.
+        // Read all new records, whatever the client's byte limits were when the subscription began. The fetch session
+        // applies the client's current limits later.
         let limit = Limit { bytes, first_batch_bytes: None };
-        let outcome = self.fetch_records(FetchPart { bytes_max: bytes, ..part }, limit, reader).now_or_never()?;
+        let outcome =
+            self.fetch_past_empty_batches(FetchPart { bytes_max: bytes, ..part }, limit, reader).now_or_never()?;
         outcome.ok().filter(|fetched| fetched.is_at_end(reader.isolation))
     }
 

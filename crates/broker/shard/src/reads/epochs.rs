@@ -8,7 +8,7 @@ use model::LeaderEpoch;
 
 use super::Reads;
 use super::tiered::History;
-use crate::remote::EpochSearch;
+use crate::remote::EpochEndSearch;
 use crate::replicas::LocalReplica;
 
 /// Where a leader epoch ends, or where that must be looked up.
@@ -27,7 +27,7 @@ pub(super) enum EpochComparison {
     /// The consumer has read records that the partition lacks. The fields are the last leader epoch that both may have,
     /// and its end offset.
     Diverges(LeaderEpoch, i64),
-    /// A search in the remote store must tell. The end of the search wakes the fetch.
+    /// The result is unknown until a search in the remote store has finished. The fetch is woken then.
     AwaitsStore,
     StoreFailed,
 }
@@ -63,11 +63,11 @@ impl Reads {
         let Some(last_fetched) = part.last_fetched_epoch else { return EpochComparison::Agrees };
         let (epoch, end) = match self.locate_epoch_end(replica, last_fetched) {
             EpochEnd::Known(Some(known)) => known,
-            EpochEnd::InStore(history) if self.needs_search(replica, last_fetched, part.offset) => {
+            EpochEnd::InStore(history) if self.needs_remote_search(replica, last_fetched, part.offset) => {
                 match history.poll_epoch_end(last_fetched) {
-                    EpochSearch::Found(epoch, end) => (epoch, end.max(replica.start_offset())),
-                    EpochSearch::Pending => return EpochComparison::AwaitsStore,
-                    EpochSearch::Failed => return EpochComparison::StoreFailed,
+                    EpochEndSearch::Found(epoch, end) => (epoch, end.max(replica.start_offset())),
+                    EpochEndSearch::Pending => return EpochComparison::AwaitsStore,
+                    EpochEndSearch::Failed => return EpochComparison::StoreFailed,
                 }
             }
             EpochEnd::Known(None) | EpochEnd::InStore(_) => return EpochComparison::Agrees,
@@ -79,10 +79,10 @@ impl Reads {
         }
     }
 
-    /// Whether the remote store must be searched to tell that `epoch` reaches `offset`. The block of records that the
-    /// fetch downloads anyway usually shows it. Until that block has arrived, the fetch gets no records, so the
-    /// comparison can wait.
-    fn needs_search(&self, replica: &LocalReplica, epoch: LeaderEpoch, offset: i64) -> bool {
+    /// Whether a separate search in the remote store is needed to check that the leader epoch `epoch` lasts until
+    /// `offset`. Usually the block of records that the fetch downloads anyway shows that. While that block is still
+    /// loading, this returns false: the fetch gets no records yet, so the check can wait.
+    fn needs_remote_search(&self, replica: &LocalReplica, epoch: LeaderEpoch, offset: i64) -> bool {
         if offset <= replica.start_offset() {
             return false;
         }

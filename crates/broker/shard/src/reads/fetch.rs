@@ -18,7 +18,8 @@ use crate::replicas::{LocalReplica, PlannedRead, Role};
 const CONCURRENT_READS_MAX: usize = 16;
 
 impl Reads {
-    /// Reads the requested partitions, up to the byte limit of `call`, and renews their subscriptions.
+    /// Reads the requested partitions, up to the byte limit of `call`. If the call asks for it, new records of the
+    /// partitions that were read to their end are pushed to its fetch session from now on.
     pub async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
         let outcomes = self.fetch_parts(&call).await;
         self.subscriptions.subscribe(call, &outcomes);
@@ -32,7 +33,7 @@ impl Reads {
                 self.cx.rt.yield_if_needed().await;
             }
             let own = limit.replace(Limit { first_batch_bytes: None, ..limit.get() });
-            let fetched = self.fetch_records(*part, own, &call.reader).await?;
+            let fetched = self.fetch_past_empty_batches(*part, own, &call.reader).await?;
             // The caller has kept room apart for what a first batch has beyond its part's limit.
             let taken = fetched
                 .withheld_bytes
@@ -52,7 +53,12 @@ impl Reads {
 
     /// Reads from one partition, and keeps reading while the result has only batches that compaction has emptied. The
     /// client gets such a batch only if no record follows that it may read.
-    pub(super) async fn fetch_records(&self, mut part: FetchPart, limit: Limit, reader: &Reader) -> FetchOutcome {
+    pub(super) async fn fetch_past_empty_batches(
+        &self,
+        mut part: FetchPart,
+        limit: Limit,
+        reader: &Reader,
+    ) -> FetchOutcome {
         let mut begins_in_tail = true;
         loop {
             let mut fetched = self.fetch_part(part, limit, reader).await?;
@@ -77,7 +83,7 @@ impl Reads {
         if reader.isolation == Isolation::ReadCommitted && limit.has_room() {
             self.replicas.load_aborts(part.partition, part.offset).await?;
         }
-        let (mut fetched, read) = self.plan(&part, limit, reader)?;
+        let (mut fetched, read) = self.plan_fetch(&part, limit, reader)?;
         let Some(read) = read else { return Ok(fetched) };
         let Err(error) = self.execute(read, (&part, limit), &mut fetched).await else { return Ok(fetched) };
         let table = &mut *self.replicas.table_mut();
@@ -85,7 +91,7 @@ impl Reads {
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
-    fn plan(
+    fn plan_fetch(
         &self,
         part: &FetchPart,
         limit: Limit,

@@ -115,7 +115,11 @@ impl Reads {
     ) -> Result<(), ReadError> {
         let is_backlog = read.is_backlog();
         let dir = read.dir.clone();
-        let done = match read.within(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset).execute_paced().await {
+        let done = match read
+            .withhold_batch_above(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset)
+            .execute_paced()
+            .await
+        {
             Ok(done) => done,
             // The segment has left the disk meanwhile. The next fetch finds out whether the store has its records.
             Err(ReadError::OutOfRange) if self.cx.view.borrow_image().tier(part.partition).is_some() => return Ok(()),

@@ -18,7 +18,7 @@ use tier::{Place, TierError};
 
 use super::Reads;
 use super::range::Limit;
-use crate::remote::{Claim, EpochSearch, Need, WANTED_MAX, Wanted};
+use crate::remote::{Claim, EpochEndSearch, Need, WANTED_MAX, Wanted};
 use crate::replicas::LocalReplica;
 
 /// Several parts of an upload, because one connection to a store is far slower than a consumer.
@@ -219,23 +219,23 @@ impl History {
 
     /// Returns where a leader epoch ends in the store, if a search has found that. Otherwise starts the search, whose
     /// end wakes the partition's fetches.
-    pub(super) fn poll_epoch_end(self, epoch: LeaderEpoch) -> EpochSearch {
-        self.reads.replicas.remote.epoch_ends.poll((self.id, epoch)).unwrap_or_else(|| {
+    pub(super) fn poll_epoch_end(self, epoch: LeaderEpoch) -> EpochEndSearch {
+        self.reads.replicas.remote.epoch_end_searches.poll((self.id, epoch)).unwrap_or_else(|| {
             let rt = self.reads.cx.rt.clone();
-            rt.spawn(self.supply_epoch_end(epoch));
-            EpochSearch::Pending
+            rt.spawn(self.search_epoch_end(epoch));
+            EpochEndSearch::Pending
         })
     }
 
     /// Searches the store for the end of a leader epoch, keeps the result for the waiting fetches, and wakes them.
-    async fn supply_epoch_end(self, epoch: LeaderEpoch) {
+    async fn search_epoch_end(self, epoch: LeaderEpoch) {
         let Reads { cx, replicas, .. } = &self.reads;
         let reported_at = cx.rt.now().after(FAILURE_DELAY);
         let found = self.epoch_end(epoch).await;
         if found.is_none() {
             cx.rt.sleep_until(reported_at).await;
         }
-        replicas.remote.epoch_ends.finish((self.id, epoch), found);
+        replicas.remote.epoch_end_searches.finish((self.id, epoch), found);
         replicas.wake_fetches(self.id);
     }
 

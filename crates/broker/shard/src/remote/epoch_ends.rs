@@ -7,54 +7,59 @@ use std::collections::BTreeMap;
 
 use model::{LeaderEpoch, PartitionId};
 
-/// Beyond this number, a new search replaces a finished one, or does not begin.
+/// The most searches that are remembered. At this number, a new search replaces a finished one, or has to wait if all
+/// are still running.
 const SEARCHES_MAX: usize = 1024;
 
-type Key = (PartitionId, LeaderEpoch);
+type SearchKey = (PartitionId, LeaderEpoch);
 
 #[derive(Default)]
-pub(crate) struct EpochEnds(RefCell<BTreeMap<Key, EpochSearch>>);
+pub(crate) struct EpochEndSearches(RefCell<BTreeMap<SearchKey, EpochEndSearch>>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EpochSearch {
+pub(crate) enum EpochEndSearch {
     Pending,
-    /// See [`tier::Folder::epoch_end`].
+    /// The latest leader epoch up to the requested one, and its end offset ([`tier::Folder::epoch_end`]).
     Found(LeaderEpoch, i64),
     Failed,
 }
 
-impl EpochEnds {
-    /// The state of a search. `None`: the caller must run the search, and finish it. A failure is returned only once.
-    pub(crate) fn poll(&self, key: Key) -> Option<EpochSearch> {
+impl EpochEndSearches {
+    /// Returns the state of the search for `key`. If there is no such search, this registers one and returns `None`:
+    /// the caller must then run it and call [`EpochEndSearches::finish`]. A failed search is reported once, and then
+    /// forgotten.
+    pub(crate) fn poll(&self, key: SearchKey) -> Option<EpochEndSearch> {
         if self.is_pending(key) {
-            return Some(EpochSearch::Pending);
+            return Some(EpochEndSearch::Pending);
         }
         let searches = &mut *self.0.borrow_mut();
         match searches.get(&key) {
-            Some(EpochSearch::Failed) => searches.remove(&key),
+            Some(EpochEndSearch::Failed) => searches.remove(&key),
             Some(search) => Some(*search),
             None => {
                 if searches.len() >= SEARCHES_MAX {
-                    searches.extract_if(.., |_, search| *search != EpochSearch::Pending).next();
+                    searches.extract_if(.., |_, search| *search != EpochEndSearch::Pending).next();
                 }
-                searches.insert(key, EpochSearch::Pending);
+                searches.insert(key, EpochEndSearch::Pending);
                 None
             }
         }
     }
 
-    pub(crate) fn finish(&self, key: Key, found: Option<(LeaderEpoch, i64)>) {
+    pub(crate) fn finish(&self, key: SearchKey, found: Option<(LeaderEpoch, i64)>) {
         self.0
             .borrow_mut()
-            .insert(key, found.map_or(EpochSearch::Failed, |(epoch, end)| EpochSearch::Found(epoch, end)));
+            .insert(key, found.map_or(EpochEndSearch::Failed, |(epoch, end)| EpochEndSearch::Found(epoch, end)));
     }
 
-    /// Whether the search runs, or must wait for room.
-    pub(crate) fn is_pending(&self, key: Key) -> bool {
+    /// Whether the search for `key` is running, or cannot begin yet because [`SEARCHES_MAX`] others are running.
+    pub(crate) fn is_pending(&self, key: SearchKey) -> bool {
         let searches = self.0.borrow();
         match searches.get(&key) {
-            Some(search) => *search == EpochSearch::Pending,
-            None => searches.len() >= SEARCHES_MAX && searches.values().all(|search| *search == EpochSearch::Pending),
+            Some(search) => *search == EpochEndSearch::Pending,
+            None => {
+                searches.len() >= SEARCHES_MAX && searches.values().all(|search| *search == EpochEndSearch::Pending)
+            }
         }
     }
 }

@@ -20,31 +20,33 @@ use tier::{TierError, identity};
 
 use super::Remote;
 
-/// For how many task intervals [`Remote::confirm_store`] relies on a confirmation, instead of asking the store again.
-const INTERVALS_CONFIRMED: u32 = 12;
+/// For how many task intervals [`Remote::confirm_cluster_store`] relies on a confirmation, instead of asking the store
+/// again.
+const CONFIRMATION_VALID_INTERVALS: u32 = 12;
 
 #[derive(Clone, Copy, Default)]
-pub(super) enum StoreState {
+pub(super) enum StoreConfirmation {
     #[default]
     Unconfirmed,
-    /// `store_id` is 0 below [`level::KNOWN_STORE`], where the metadata gives the store no id.
+    /// The store had the id `store_id` at the time `at`. The id is 0 while the metadata level is below
+    /// [`level::KNOWN_STORE`], because stores have no ids then.
     Confirmed { store_id: u64, at: Monotonic },
 }
 
 impl Remote {
     /// Returns true if this broker's store is the cluster's, and false while the metadata has no store with this broker's
     /// URL. Fails if it is another store, or does not answer.
-    pub(crate) async fn confirm_store(&self) -> Result<bool, TierError> {
+    pub(crate) async fn confirm_cluster_store(&self) -> Result<bool, TierError> {
         let store = self.store()?;
         let url = self.url()?;
         let image = self.cx.image();
         let known = image.store().filter(|known| known.url == url);
-        self.check_urls(&image, known.map_or(&[], |known| &known.strangers))?;
+        self.check_brokers_share_url(&image, known.map_or(&[], |known| &known.strangers))?;
         if known.is_none() && image.level() >= level::KNOWN_STORE {
             return Ok(false);
         }
         let store_id = known.map_or(0, |known| known.id);
-        if self.was_confirmed_within(store_id, INTERVALS_CONFIRMED) {
+        if self.was_confirmed_within(store_id, CONFIRMATION_VALID_INTERVALS) {
             return Ok(true);
         }
         let asked_at = self.cx.rt.now();
@@ -53,29 +55,30 @@ impl Remote {
             None => Box::pin(identity::is_fit(store, &image)).await?,
         };
         self.on_store_answered(is_right.then_some(store_id), asked_at);
-        if is_right { Ok(true) } else { Err(self.wrong_store(&image)) }
+        if is_right { Ok(true) } else { Err(self.wrong_store_error(&image)) }
     }
 
-    /// Whether the store has proved within the last task `intervals` that it is the one with this id.
-    pub(crate) fn was_confirmed_within(&self, id: u64, intervals: u32) -> bool {
-        let age_max = self.interval().saturating_mul(intervals);
+    /// Whether a check within the last `task_intervals` has found that this broker's store has the expected id.
+    pub(crate) fn was_confirmed_within(&self, expected_id: u64, task_intervals: u32) -> bool {
+        let age_max = self.task_interval().saturating_mul(task_intervals);
         matches!(
             self.store_state.get(),
-            StoreState::Confirmed { store_id, at } if store_id == id && self.cx.rt.now().since(at) < age_max
+            StoreConfirmation::Confirmed { store_id, at } if store_id == expected_id && self.cx.rt.now().since(at) < age_max
         )
     }
 
     /// Records the id that the store has proved to have; `None` if it has turned out not to be the cluster's.
     pub(crate) fn on_store_answered(&self, proven_id: Option<u64>, asked_at: Monotonic) {
         self.store_state.set(match proven_id {
-            Some(store_id) => StoreState::Confirmed { store_id, at: asked_at },
-            None => StoreState::Unconfirmed,
+            Some(store_id) => StoreConfirmation::Confirmed { store_id, at: asked_at },
+            None => StoreConfirmation::Unconfirmed,
         });
     }
 
-    /// Fails if another broker names a different store. That may be a copy to which the cluster is moving, and it would
-    /// lack what is written meanwhile. The brokers in `strangers` are exempt: their stores are known to be no copies.
-    pub(crate) fn check_urls(&self, image: &Image, strangers: &[i32]) -> Result<(), TierError> {
+    /// Fails if another broker is configured with a different store URL. The cluster may be moving to that store, a
+    /// copy of this one, which would lack whatever is written here meanwhile. The brokers in `strangers` are ignored,
+    /// because their stores are known not to be copies.
+    pub(crate) fn check_brokers_share_url(&self, image: &Image, strangers: &[i32]) -> Result<(), TierError> {
         let ours = self.url()?;
         let mut others = image.brokers().keys().filter(|it| **it != self.cx.me && !strangers.contains(&it.0));
         match others.find_map(|broker| Some((broker.0, image.store_url(*broker).filter(|url| **url != ours)?))) {
@@ -85,7 +88,7 @@ impl Remote {
     }
 
     /// The error that tells the operator that this broker's store is not the cluster's.
-    pub(crate) fn wrong_store(&self, image: &Image) -> TierError {
+    pub(crate) fn wrong_store_error(&self, image: &Image) -> TierError {
         let Ok(url) = self.url() else { return TierError::NoStore };
         let known_url = image.store().map(|known| known.url.clone()).filter(|known| *known != url);
         TierError::WrongStore { url, known_url, consent_key: identity::consent_key(image) }
@@ -96,7 +99,7 @@ impl Remote {
     }
 
     /// The *task interval*, `remote.log.manager.task.interval.ms`. Most pauses of tiered storage are multiples of it.
-    pub(crate) fn interval(&self) -> Duration {
+    pub(crate) fn task_interval(&self) -> Duration {
         Duration::from_millis(self.cx.config.broker.remote_log_manager_task_interval_ms)
     }
 }

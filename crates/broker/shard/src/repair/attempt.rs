@@ -12,7 +12,7 @@ use storage::log::{CompactError, Obstacle, Repair, RepairError, Sources, Standin
 use super::donor::Source;
 use super::{Case, POLL_INTERVAL, Repairs};
 use crate::log_dir::{Class, Step};
-use crate::logs::HeldFiles;
+use crate::logs::HeldLogFiles;
 use crate::replicas::Missing;
 
 /// How long an attempt waits until a segment can be replaced. It may first have to be rolled, sealed and saved.
@@ -54,9 +54,9 @@ impl Repairs {
 
     async fn repair_segment(&self, id: PartitionId, mut repair: Repair, case: &mut Case) -> Result<(), Failure> {
         let base_offset = repair.base_offset();
-        let mut held = self.hold(id, base_offset).await?;
-        let surveyed = repair.survey(&held.files, &async |_| self.pace(id, &held).await).await;
-        let holes = surveyed.map(<[_]>::to_vec).map_err(|error| failure(error.into(), &repair, &held))?;
+        let mut held = self.claim_segment(id, base_offset).await?;
+        let surveyed = repair.survey(&held.files, &async |_| self.yield_to_producers(id, &held).await).await;
+        let holes = surveyed.map(<[_]>::to_vec).map_err(|error| classify_failure(error.into(), &repair, &held))?;
         if holes.is_empty() {
             return Ok(());
         }
@@ -64,7 +64,7 @@ impl Repairs {
             self.report_found(id, &holes);
         }
         loop {
-            self.replace_next(id, &mut repair, held, case).await?;
+            self.write_next_replacement(id, &mut repair, held, case).await?;
             if repair.is_done() {
                 case.confirmed.remove(&base_offset);
                 self.report_repaired(id, base_offset);
@@ -73,18 +73,18 @@ impl Repairs {
                 }
                 return Ok(());
             }
-            held = self.hold(id, base_offset).await?;
+            held = self.claim_segment(id, base_offset).await?;
         }
     }
 
-    async fn replace_next(
+    async fn write_next_replacement(
         &self,
         id: PartitionId,
         repair: &mut Repair,
-        held: HeldFiles,
+        held: HeldLogFiles,
         case: &Case,
     ) -> Result<(), Failure> {
-        let is_wanted = || self.is_wanted(id, &held);
+        let is_wanted = || self.should_continue(id, &held);
         let others = case.circumstances.others.iter();
         let mut donors: Vec<_> =
             others.map(|(broker, _, standing)| Source::new(self, id, Some(*broker), *standing, &is_wanted)).collect();
@@ -94,22 +94,23 @@ impl Repairs {
         donors.extend(self.cx.image().tier(id).map(|_| Source::new(self, id, None, Standing::Decisive, &is_wanted)));
         let replaced = async {
             let sources = Sources { donors: &mut donors, accepted: &case.circumstances.accepted };
-            let replacement = repair.write_next(&held.files, sources, &async |_| self.pace(id, &held).await).await?;
-            match held.is_open {
+            let replacement =
+                repair.write_next(&held.files, sources, &async |_| self.yield_to_producers(id, &held).await).await?;
+            match held.is_log_open {
                 true => self.logs.install(id, replacement).await.map(drop)?,
                 false => replacement.install_in_closed().await?,
             }
             Ok(())
         };
-        replaced.await.map_err(|error| failure(error, repair, &held))
+        replaced.await.map_err(|error| classify_failure(error, repair, &held))
     }
 
     /// The files of a log, once the segment with this base offset can be replaced.
-    async fn hold(&self, id: PartitionId, base_offset: i64) -> Result<HeldFiles, Failure> {
+    async fn claim_segment(&self, id: PartitionId, base_offset: i64) -> Result<HeldLogFiles, Failure> {
         if let Some((_, at_work)) = self.replicas.closed_by_damage(id) {
             let (files, dir) =
                 self.logs.files_of_closed(id).await.map_err(|error| Failure::Other(error.to_string()))?;
-            return Ok(HeldFiles::of_closed(files, dir, at_work));
+            return Ok(HeldLogFiles::of_unopened_log(files, dir, at_work));
         }
         let until = self.cx.rt.now().after(CLAIM_WAIT);
         while self.cx.rt.now() < until && self.logs.suspect_segments(id).contains(&base_offset) && self.is_here(id) {
@@ -125,17 +126,17 @@ impl Repairs {
     }
 
     /// Gives way to producers. Returns whether the repair goes on.
-    async fn pace(&self, id: PartitionId, held: &HeldFiles) -> bool {
+    async fn yield_to_producers(&self, id: PartitionId, held: &HeldLogFiles) -> bool {
         held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
-        self.is_wanted(id, held)
+        self.should_continue(id, held)
     }
 
-    fn is_wanted(&self, id: PartitionId, held: &HeldFiles) -> bool {
+    fn should_continue(&self, id: PartitionId, held: &HeldLogFiles) -> bool {
         self.is_here(id) && !held.files.is_revoked()
     }
 }
 
-fn failure(error: RepairError, repair: &Repair, held: &HeldFiles) -> Failure {
+fn classify_failure(error: RepairError, repair: &Repair, held: &HeldLogFiles) -> Failure {
     match error {
         RepairError::Missing { offsets, obstacle } => {
             Failure::Missing(Missing { offsets, risks_outcomes: repair.risks_outcomes(&obstacle), obstacle })

@@ -82,7 +82,7 @@ impl<'a> Source<'a> {
                 Ok(Excerpt { batches: block.read(start..i64::MAX, usize::MAX, None).records.joined(), ..nothing })
             }
             Err(TierError::Damaged { end_offset: end, .. } | TierError::Lost(Range { end, .. })) => {
-                match self.repairs.replicas.remote.confirm_store().await.map_err(|error| error.to_string())? {
+                match self.repairs.replicas.remote.confirm_cluster_store().await.map_err(|error| error.to_string())? {
                     true => Ok(Excerpt { resumes_at: end, ..nothing }),
                     false => Err("it is not known to be the cluster's".to_owned()),
                 }

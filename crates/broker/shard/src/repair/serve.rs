@@ -10,7 +10,7 @@ use storage::log::Excerpt;
 
 use super::Repairs;
 use crate::log_dir::{Class, Step};
-use crate::logs::HeldFiles;
+use crate::logs::HeldLogFiles;
 use crate::peer;
 
 impl Repairs {
@@ -23,9 +23,9 @@ impl Repairs {
         let held = match self.replicas.closed_by_damage(id) {
             Some((_, at_work)) => {
                 let (files, dir) = self.logs.files_of_closed(id).await.map_err(|error| error.to_string())?;
-                HeldFiles::of_closed(files, dir, at_work)
+                HeldLogFiles::of_unopened_log(files, dir, at_work)
             }
-            None => self.logs.hold_for_excerpt(id, offsets.start)?,
+            None => self.logs.hold_for_peer_repair(id, offsets.start)?,
         };
         held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
         let excerpt = held.files.excerpt(offsets, limits::REPLICA_READ_BYTES).await;

@@ -23,7 +23,7 @@ impl Replicas {
         // Wake-ups go first: a client that gets an acknowledgement may fetch the record at once, on another core.
         for effect in effects.iter() {
             if let Effect::Wake(ticket) = effect {
-                self.watches.wake(*ticket);
+                self.offset_waiters.wake(*ticket);
             }
         }
         for effect in effects.drain(..) {
@@ -39,7 +39,7 @@ impl Replicas {
                     tracing::error!(
                         "{name}: broker {broker} has lost acknowledged records, and cannot lead until it has fetched them again"
                     );
-                    self.failures.on_lost(replica);
+                    self.failures.on_follower_lost_records(replica);
                 }
                 Effect::BeginServing(id) => {
                     self.append_early(id);

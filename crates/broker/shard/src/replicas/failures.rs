@@ -22,11 +22,12 @@ use super::{Replicas, Table};
 use crate::log_dir::NotOpened;
 pub(crate) use report::FailureReporter;
 
-/// What the leaders on this shard have found out about other replicas, until the metadata shows the consequences.
+/// The findings that this shard's leaders must report to the controller: followers that have lost records, and leaders
+/// that must step down. Each is kept until the metadata shows that the controller has acted on it.
 #[derive(Default)]
 pub(super) struct FailuresToReport {
     /// Followers on other brokers that have lost records.
-    lost: RefCell<BTreeSet<LostReplica>>,
+    followers_with_loss: RefCell<BTreeSet<LostReplica>>,
     /// Leaders on this shard that wait for the controller to elect their successors.
     stepping_down: RefCell<BTreeSet<StepDown>>,
     /// Notified when the [`FailureReporter`] may have something new to report.
@@ -40,8 +41,8 @@ impl FailuresToReport {
     }
 
     /// Notes that a follower has lost acknowledged records.
-    pub(super) fn on_lost(&self, replica: LostReplica) {
-        self.lost.borrow_mut().insert(replica);
+    pub(super) fn on_follower_lost_records(&self, replica: LostReplica) {
+        self.followers_with_loss.borrow_mut().insert(replica);
         self.wake_reporter();
     }
 
@@ -59,11 +60,11 @@ impl FailuresToReport {
     }
 
     /// Returns the followers that could be elected although they lack acknowledged records, and forgets the others.
-    fn electable_without_records(&self, image: &Image, table: &Table) -> Vec<LostReplica> {
-        let all = &mut *self.lost.borrow_mut();
+    fn electable_despite_loss(&self, image: &Image, table: &Table) -> Vec<LostReplica> {
+        let all = &mut *self.followers_with_loss.borrow_mut();
         all.retain(|lost| {
             let Some(partition) = image.partition(lost.partition) else { return false };
-            let Some(leader) = table.leader_in(lost.partition, lost.leader_epoch) else { return false };
+            let Some(leader) = table.leader_in_epoch(lost.partition, lost.leader_epoch) else { return false };
             let flushed_end = leader.replica_status().flushed_end(lost.replica);
             let has_all = flushed_end.is_some_and(|end| end >= leader.offsets().high_watermark().0);
             !has_all && (partition.isr.contains(&lost.replica) || partition.elr.contains(&lost.replica))

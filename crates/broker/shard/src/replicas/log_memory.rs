@@ -35,9 +35,9 @@ pub(crate) struct LogMemory {
     read_cache: ReadCache,
     open_files_max: usize,
     /// The budget for logs that are being opened, or that load abort entries.
-    recovery: Budget,
+    recovery_budget: Budget,
     /// The budget for uploads to the remote store and for blocks that were read from it.
-    tier_bytes_max: usize,
+    remote_store_bytes_max: usize,
     /// The limit for indexes, abort entries, recovery, the remote store and the read cache's base size together.
     bytes_max: usize,
 }
@@ -48,10 +48,10 @@ impl LogMemory {
         let limits = cx.config.log_limits.unwrap_or_else(|| log_limits(shard_bytes, cx.rt.open_files_max(), cx.shards));
         LogMemory {
             open_files_max: limits.open_files,
-            tier_bytes_max: limits.tier_bytes,
+            remote_store_bytes_max: limits.tier_bytes,
             tails: RefCell::new(Tails::new(limits.tail_bytes)),
             budgets: LogBudgets::new(limits),
-            recovery: Budget::new((shard_bytes / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),
+            recovery_budget: Budget::new((shard_bytes / 16).min(limits::PARTITIONS_OPENING_MAX * OPENING_BYTES)),
             read_cache: ReadCache::new(cx.memory.read_cache),
             bytes_max: shard_bytes / 8,
             cx,
@@ -70,13 +70,13 @@ impl LogMemory {
         self.open_files_max
     }
 
-    pub(super) fn tier_bytes_max(&self) -> usize {
-        self.tier_bytes_max
+    pub(super) fn remote_store_bytes_max(&self) -> usize {
+        self.remote_store_bytes_max
     }
 
     /// Waits for the memory that one log needs while it is opened, or while it loads abort entries.
     pub(crate) async fn reserve_for_recovery(&self) -> Permit {
-        self.recovery.acquire(OPENING_BYTES).await
+        self.recovery_budget.acquire(OPENING_BYTES).await
     }
 
     /// The memory that the tails of all logs take.
@@ -85,13 +85,13 @@ impl LogMemory {
     }
 
     /// Updates the count of the tails' memory after the tail of the replica's log may have grown or shrunk.
-    pub(crate) fn count_tail(&self, replica: &mut LocalReplica) {
+    pub(crate) fn recount_tail_memory(&self, replica: &mut LocalReplica) {
         self.tails.borrow_mut().count(replica);
     }
 
     /// Stops counting the tail of a log that is being closed.
-    pub(super) fn forget_tail(&self, replica: &mut LocalReplica) {
-        self.tails.borrow_mut().forget(replica);
+    pub(super) fn subtract_tail_memory(&self, replica: &mut LocalReplica) {
+        self.tails.borrow_mut().subtract_closed_log(replica);
     }
 
     /// Evicts cached records and indexes that exceed their budgets. Called after each flush cycle.
@@ -106,33 +106,37 @@ impl LogMemory {
         }
     }
 
-    /// The size of the read cache without its growth. `tier_bytes` is the memory in use for the remote store.
-    fn read_cache_base_bytes(&self, tier_bytes: usize) -> usize {
-        let used_bytes = self.budgets.indexes.bytes() + self.budgets.aborts.bytes() + self.recovery.used();
-        self.bytes_max.saturating_sub(used_bytes).saturating_sub(tier_bytes).min(self.cx.memory.read_cache)
+    /// The size of the read cache without its growth. `remote_store_bytes` is the memory in use for the remote store.
+    fn read_cache_base_bytes(&self, remote_store_bytes: usize) -> usize {
+        let used_bytes = self.budgets.indexes.bytes() + self.budgets.aborts.bytes() + self.recovery_budget.used();
+        self.bytes_max.saturating_sub(used_bytes).saturating_sub(remote_store_bytes).min(self.cx.memory.read_cache)
     }
 
-    /// Does the work of [`Replicas::on_memory_left`]. `tier_bytes` is the memory in use for the remote store.
-    fn resize_caches(&self, memory: MemoryLeft, tier_bytes: usize, table: &mut Table) -> usize {
+    /// Adapts the sizes of the tails and the read cache to the memory that the process has left, and returns their
+    /// growth in bytes. `remote_store_bytes` is the memory in use for the remote store.
+    fn resize_caches(&self, memory: MemoryLeft, remote_store_bytes: usize, table: &mut Table) -> usize {
         let is_short = memory.is_short();
         let spare = |grown_bytes| memory.spare_bytes(grown_bytes, self.cx.shards);
         let tails = &mut *self.tails.borrow_mut();
         let taken = tails.budget.resize(spare(tails.budget.grown_bytes()), is_short);
         tails.keep_within_budget(table);
-        let bytes_max = self.read_cache_base_bytes(tier_bytes) / if is_short { 4 } else { 1 };
+        let bytes_max = self.read_cache_base_bytes(remote_store_bytes) / if is_short { 4 } else { 1 };
         self.read_cache.resize(bytes_max, spare(self.read_cache.grown_bytes()).saturating_sub_unsigned(taken));
         tails.budget.grown_bytes() + self.read_cache.grown_bytes()
     }
 
-    /// Updates the metrics of the logs' memory. `tier_bytes` is the memory in use for the remote store.
-    pub(super) fn update_metrics(&self, tier_bytes: usize) {
-        let LogMemory { budgets, read_cache, recovery, .. } = self;
+    /// Updates the metrics of the logs' memory. `remote_store_bytes` is the memory in use for the remote store.
+    pub(super) fn update_metrics(&self, remote_store_bytes: usize) {
+        let LogMemory { budgets, read_cache, recovery_budget, .. } = self;
         let metrics = &self.cx.metrics;
-        metrics.set_cache_memory(read_cache.bytes(), self.read_cache_base_bytes(tier_bytes) + read_cache.grown_bytes());
+        metrics.set_cache_memory(
+            read_cache.bytes(),
+            self.read_cache_base_bytes(remote_store_bytes) + read_cache.grown_bytes(),
+        );
         metrics.set_tail_memory(self.tail_bytes(), self.tails.borrow().bytes_max());
         metrics.set_index_memory(budgets.indexes.bytes(), budgets.indexes.bytes_max());
         metrics.set_abort_memory(budgets.aborts.bytes(), budgets.aborts.bytes_max());
-        metrics.set_recovery_memory(recovery.used(), recovery.total());
+        metrics.set_recovery_memory(recovery_budget.used(), recovery_budget.total());
     }
 }
 
@@ -156,8 +160,8 @@ impl Replicas {
     /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns the growth
     /// of the tails and the read cache, in bytes.
     pub(crate) fn on_memory_left(&self, memory: MemoryLeft) -> usize {
-        let (tier_bytes, _) = self.remote.memory();
-        self.log_memory.resize_caches(memory, tier_bytes, &mut self.table_mut())
+        let (remote_store_bytes, _) = self.remote.memory();
+        self.log_memory.resize_caches(memory, remote_store_bytes, &mut self.table_mut())
     }
 
     /// Evicts entries about aborted transactions if they exceed their budget. Flush cycles do not call this, because

@@ -91,9 +91,9 @@ impl Replicas {
         self.table().iter().map(load).collect()
     }
 
-    /// Updates the metrics at once if replicas were opened or closed, because sums that lack new replicas would wrongly
-    /// say that nothing is at risk. A shard with many replicas leaves this to housekeeping: a pass for each new topic
-    /// would cost too much.
+    /// Updates the shard's metrics at once if replicas were opened or closed. Otherwise totals such as the
+    /// under-replicated partitions would leave the new replicas out, and look too good. A shard with many replicas
+    /// waits for housekeeping instead, because visiting them all for each new topic would cost too much.
     pub(crate) fn show_changed_list(&self) {
         if self.is_metrics_list_outdated.get() && self.table().len() <= SIZES_PER_ROUND {
             self.update_metrics(0);
@@ -104,9 +104,9 @@ impl Replicas {
     pub(crate) fn update_metrics(&self, round: usize) {
         let metrics = &self.cx.metrics;
         let table = self.table();
-        let (tier_bytes, tier_bytes_max) = self.remote.memory();
+        let (tier_bytes, remote_store_bytes_max) = self.remote.memory();
         self.log_memory.update_metrics(tier_bytes);
-        metrics.set_tier_memory(tier_bytes, tier_bytes_max);
+        metrics.set_tier_memory(tier_bytes, remote_store_bytes_max);
         metrics.set_partition_memory(table.len() * REPLICA_BYTES, self.cx.budgets.memory.partitions);
         let producers = storage::producers::usage();
         metrics.set_producers(producers.bytes, producers.bytes_max, producers.forgotten);

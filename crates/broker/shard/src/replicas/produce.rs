@@ -31,14 +31,14 @@ use super::state::ReplicaStates;
 use super::{LocalReplica, Replicas, Role, Table};
 use crate::context::Context;
 use crate::outbox::Outbox;
-use early::EarlyBatch;
+use early::BatchAwaitingLeadership;
 pub(crate) use enlisting::EnlistRequest;
-pub(crate) use original::BatchComparer;
-use original::BatchComparison;
-pub(crate) use own::WaitPurpose;
+pub(crate) use original::RetryComparer;
+use original::RetryComparison;
+pub(crate) use own::ReplicationWaitPurpose;
 use pending::PendingCalls;
 use refusals::RecentRefusals;
-use sequence::{Decision, OriginalMatch, Question};
+use sequence::{Decision, QuestionBeforeAppend, StoredBatchMatch};
 
 /// How long a produce waits for this broker's own disk, even if its request's timeout is shorter. An error would make
 /// the client send the records again, although a slow flush still makes them durable. A disk that hangs for longer than
@@ -55,8 +55,9 @@ struct AppendOptions {
     deadline: Monotonic,
     now: Monotonic,
     now_ms: i64,
-    /// The answer to the batch's [`Question::MatchesOriginal`], and the leader epoch in which the answer holds.
-    original: Option<(LeaderEpoch, OriginalMatch)>,
+    /// How the batch compares with the stored batch that has the same sequence numbers, and the leader epoch in which
+    /// they were compared. `None` unless a comparison was needed to tell whether the batch is a retry.
+    retry_comparison: Option<(LeaderEpoch, StoredBatchMatch)>,
 }
 
 /// A producer's batch that has been neither appended nor refused yet.
@@ -74,15 +75,15 @@ pub(crate) struct Produces {
     states: Rc<ReplicaStates>,
     pub(crate) pending: PendingCalls,
     /// Batches for partitions that this shard is about to lead.
-    early: RefCell<Vec<EarlyBatch>>,
-    /// For each producer in a partition, a batch that waits for the answer to a [`Question`], and behind that batch the
-    /// producer's later ones.
-    held: RefCell<BTreeMap<(PartitionId, ProducerId), Vec<IncomingBatch>>>,
+    awaiting_leadership: RefCell<Vec<BatchAwaitingLeadership>>,
+    /// For each producer in a partition, a batch that waits for the answer to a [`QuestionBeforeAppend`], and behind
+    /// that batch the producer's later ones.
+    held_until_answered: RefCell<BTreeMap<(PartitionId, ProducerId), Vec<IncomingBatch>>>,
     refusals: RefCell<RecentRefusals>,
     /// Partitions that the coordinators of transactions must confirm before a held batch is appended.
     pub(crate) enlist_requests: Outbox<EnlistRequest>,
-    /// Held batches that the [`BatchComparer`] must compare with stored ones.
-    comparisons: Outbox<BatchComparison>,
+    /// Held batches that the [`RetryComparer`] must compare with stored ones.
+    retry_comparisons: Outbox<RetryComparison>,
 }
 
 impl Replicas {
@@ -99,14 +100,19 @@ impl Replicas {
             deadline: call.deadline,
             now: begun,
             now_ms: self.cx.rt.cached_wall_ms(begun),
-            original: None,
+            retry_comparison: None,
         };
         let key = self.produces.pending.insert_produce(parts, caller, call.received);
         let mut dir = None;
         self.update(|table, effects| {
             for (index, part) in call.parts.into_iter().enumerate() {
                 dir = dir.take().or_else(|| table.get(part.partition).map(|replica| replica.dir.clone()));
-                self.produces.place(table, IncomingBatch { part, ticket: key.ticket(index), options }, None, effects);
+                self.produces.append_hold_or_refuse(
+                    table,
+                    IncomingBatch { part, ticket: key.ticket(index), options },
+                    None,
+                    effects,
+                );
             }
         });
         let appended = self.cx.rt.now();
@@ -116,7 +122,7 @@ impl Replicas {
             dir.cycles.on_produce();
         }
         if self.produces.pending.has_waiters() {
-            self.leader_timer_wanted.notify();
+            self.leader_timer_wake_up.notify();
         }
     }
 }
@@ -127,42 +133,50 @@ impl Produces {
             pending: PendingCalls::new(cx.clone()),
             cx,
             states,
-            early: RefCell::default(),
-            held: RefCell::default(),
+            awaiting_leadership: RefCell::default(),
+            held_until_answered: RefCell::default(),
             refusals: RefCell::default(),
             enlist_requests: Outbox::default(),
-            comparisons: Outbox::default(),
+            retry_comparisons: Outbox::default(),
         }
     }
 
     /// Appends a batch, lets it wait, or refuses it. `confirmed` is the request that a transaction's coordinator has
     /// just confirmed, if the batch has waited for that answer.
-    fn place(&self, table: &mut Table, batch: IncomingBatch, confirmed: Option<&EnlistRequest>, effects: &mut Effects) {
+    fn append_hold_or_refuse(
+        &self,
+        table: &mut Table,
+        batch: IncomingBatch,
+        confirmed: Option<&EnlistRequest>,
+        effects: &mut Effects,
+    ) {
         let id = batch.part.partition;
-        if let Some(waiting) = self.held.borrow_mut().get_mut(&(id, batch.part.header.producer_id)) {
+        if let Some(waiting) = self.held_until_answered.borrow_mut().get_mut(&(id, batch.part.header.producer_id)) {
             return waiting.push(batch);
         }
         match self.append_batch(table, &batch, confirmed, effects) {
             Ok(None) => {}
-            Ok(Some(Question::IsEnlisted)) => self.enlist(table, batch),
-            Ok(Some(Question::MatchesOriginal { base_offset, last_offset })) => {
+            Ok(Some(QuestionBeforeAppend::IsEnlisted)) => self.enlist(table, batch),
+            Ok(Some(QuestionBeforeAppend::MatchesStoredBatch { base_offset, last_offset })) => {
                 self.hold_for_comparison(batch, base_offset..last_offset + 1)
             }
             Err(ProduceError::NotLeader) if self.is_about_to_lead(table, id) => {
-                self.early.borrow_mut().push(EarlyBatch::new(batch));
+                self.awaiting_leadership.borrow_mut().push(BatchAwaitingLeadership::new(batch));
             }
             Err(error) => self.refuse(&batch, error),
         }
     }
 
     /// Keeps a batch, and its producer's later batches for the partition, until [`Produces::take_held`].
-    fn hold(&self, batch: IncomingBatch) {
-        self.held.borrow_mut().insert((batch.part.partition, batch.part.header.producer_id), vec![batch]);
+    fn hold_until_answered(&self, batch: IncomingBatch) {
+        self.held_until_answered
+            .borrow_mut()
+            .insert((batch.part.partition, batch.part.header.producer_id), vec![batch]);
     }
 
-    /// Returns the batches of a producer that have waited for the answer to a [`Question`], in their order.
+    /// Returns the batches of a producer that have waited for the answer to a [`QuestionBeforeAppend`], in their order.
     fn take_held(&self, id: PartitionId, producer_id: ProducerId) -> Vec<IncomingBatch> {
-        self.held.borrow_mut().remove(&(id, producer_id)).unwrap_or_default()
+        self.held_until_answered.borrow_mut().remove(&(id, producer_id)).unwrap_or_default()
     }
 
     /// Appends a batch unless it is a duplicate, and has the leader finish its part when the `acks` are met. If a
@@ -173,7 +187,7 @@ impl Produces {
         incoming: &IncomingBatch,
         confirmed: Option<&EnlistRequest>,
         effects: &mut Effects,
-    ) -> Result<Option<Question>, ProduceError> {
+    ) -> Result<Option<QuestionBeforeAppend>, ProduceError> {
         let IncomingBatch { ref part, ticket, options } = *incoming;
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
@@ -181,8 +195,9 @@ impl Produces {
             return Err(if replica.role.serves() { ProduceError::Importing } else { self.not_led(replica.id) });
         }
         let decision = self.check_sequence(replica, part, options, confirmed);
-        // A batch that must wait for an answer skips the admission check for now: a leader that could not take the
-        // batch at this moment may be able to when the answer has come.
+        // Skip the admission check if the batch must first wait for a transaction's coordinator or for a comparison
+        // with a stored batch. The check is made after that wait, when a leader that cannot take the batch now may be
+        // able to.
         if !(matches!(decision, Decision::Ask(_)) && replica.role.serves()) {
             self.admit(replica, acks, now)?;
         }
@@ -270,7 +285,8 @@ impl Produces {
     /// Answers a batch with an error. Nothing of the batch has been written.
     fn refuse(&self, incoming: &IncomingBatch, error: ProduceError) {
         let part = &incoming.part;
-        // A damaged header may name another producer, for which the refusal must not be remembered.
+        // Report a batch with a wrong CRC as corrupt, whatever the original error was. Its header may name the wrong
+        // producer, and a transient error would be remembered against that producer.
         let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
         self.refusals.borrow_mut().on_refused(part.partition, &part.header, error, self.cx.rt.now());
         self.pending.finish_part(incoming.ticket, Err(error));
@@ -278,8 +294,8 @@ impl Produces {
 }
 
 impl IncomingBatch {
-    /// Brings the times of a batch that has waited up to date.
-    fn resume_at(&mut self, now: Monotonic, now_ms: i64) {
+    /// Sets the time at which a batch counts as appended to the present, after the batch has waited.
+    fn refresh_current_time(&mut self, now: Monotonic, now_ms: i64) {
         self.options.now = now;
         self.options.now_ms = now_ms;
     }

@@ -20,24 +20,24 @@ use crate::context::Context;
 #[derive(Default)]
 pub(crate) struct FollowerReaders {
     /// Fetches that wait for the high watermark, or for a confirmation.
-    waiting: RefCell<Vec<OffsetWaiter>>,
+    waiters: RefCell<Vec<OffsetWaiter>>,
     /// The number of the latest request to the leader to confirm its high watermark for a `safe` read.
-    last_question: Cell<u64>,
+    last_confirmation_request: Cell<u64>,
     /// The leader's latest answer to such a request.
     last_confirmation: Cell<Confirmation>,
-    /// A high watermark of the leader, and when it arrived. It is replaced once the follower has reached it, so its age
-    /// is the follower's lag.
-    chased_high_watermark: Cell<Option<(i64, Monotonic)>>,
+    /// A high watermark of the leader that this follower has yet to reach, and when the follower learned of it. Once
+    /// reached, it is replaced by the leader's current one. So its age measures the follower's lag.
+    catch_up_target: Cell<Option<(i64, Monotonic)>>,
 }
 
 impl FollowerReaders {
     /// Wakes `waiter` whenever the follower's offsets or session change, until [`FollowerReaders::unpark`].
     pub(crate) fn park(&self, waiter: OffsetWaiter) {
-        self.waiting.borrow_mut().push(waiter);
+        self.waiters.borrow_mut().push(waiter);
     }
 
     pub(crate) fn unpark(&self, waiter: &OffsetWaiter) {
-        self.waiting.borrow_mut().retain(|other| !other.is(waiter));
+        self.waiters.borrow_mut().retain(|other| !other.is_same_waiter(waiter));
     }
 
     /// The leader's confirmation for the request with this number or for a later request, if one has arrived.
@@ -56,16 +56,16 @@ impl Following {
     }
 
     /// Whether `readers` belong to the current replication session.
-    pub(crate) fn has(&self, readers: &Rc<FollowerReaders>) -> bool {
+    pub(crate) fn has_readers(&self, readers: &Rc<FollowerReaders>) -> bool {
         self.readers.as_ref().is_some_and(|ours| Rc::ptr_eq(ours, readers))
     }
 
     /// Asks the leader for a confirmation, and returns the number of the question.
     pub(crate) fn ask_leader(&mut self, id: PartitionId) -> u64 {
-        let last_question = &self.readers(id).last_question;
-        last_question.set(last_question.get() + 1);
-        self.tell_leader(id, ReadNotice::Question(last_question.get()));
-        last_question.get()
+        let last_confirmation_request = &self.readers(id).last_confirmation_request;
+        last_confirmation_request.set(last_confirmation_request.get() + 1);
+        self.tell_leader(id, ReadNotice::Question(last_confirmation_request.get()));
+        last_confirmation_request.get()
     }
 
     pub(crate) fn tell_leader(&self, id: PartitionId, notice: ReadNotice) {
@@ -79,7 +79,7 @@ impl Following {
             readers.last_confirmation.set(confirmation);
             // Only tasks wait for confirmations, so subscriptions are not woken.
             readers
-                .waiting
+                .waiters
                 .borrow()
                 .iter()
                 .filter(|it| matches!(it, OffsetWaiter::Task(_)))
@@ -91,19 +91,20 @@ impl Following {
     pub(crate) fn on_leader_offsets(&self, now: Monotonic) {
         let Some(readers) = &self.readers else { return };
         if self.behind_since().is_none() {
-            readers.chased_high_watermark.set(Some((self.follower.leader_high_watermark(), now)));
+            readers.catch_up_target.set(Some((self.follower.leader_high_watermark(), now)));
         }
         self.wake_readers();
     }
 
-    /// Since when this follower has lacked a high watermark of its leader. `None` if it keeps up or has no consumers.
+    /// Since when this follower has been behind a high watermark that its leader has sent. `None` if it keeps up or has
+    /// no consumers.
     pub(crate) fn behind_since(&self) -> Option<Monotonic> {
-        let (offset, since) = self.readers.as_ref()?.chased_high_watermark.get()?;
+        let (offset, since) = self.readers.as_ref()?.catch_up_target.get()?;
         (self.follower.offsets().high_watermark().0 < offset).then_some(since)
     }
 
     pub(crate) fn wake_readers(&self) {
-        self.readers.iter().for_each(|readers| readers.waiting.borrow().iter().for_each(OffsetWaiter::wake));
+        self.readers.iter().for_each(|readers| readers.waiters.borrow().iter().for_each(OffsetWaiter::wake));
     }
 
     /// Whether this follower may serve consumers: it has a replication session, and is in sync or is an asynchronous

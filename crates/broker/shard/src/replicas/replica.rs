@@ -44,11 +44,12 @@ pub(crate) struct LocalReplica {
     /// Whether the log is queued for its directory's next flush cycle.
     pub(crate) is_dirty: bool,
     /// The memory that the log's newest records took when the shard last counted it.
-    pub(super) tail: TailUsage,
+    pub(super) tail_memory: TailUsage,
     /// Held by tasks that work on the log's files. The files are set aside only after these tasks have ended: otherwise
     /// the tasks might reach the files of a new topic with the same name.
     pub(crate) at_work: Gate,
-    /// Whether the log is known to have all committed records. Without that proof, the replica leads only on probation.
+    /// Whether the log is known to have all committed records. If that is not known, the replica leads only on
+    /// probation: it compares its log with those of the other replicas before it serves clients.
     pub(crate) proof: Proof,
     /// The changes of leader that this replica has witnessed, which can prove that records were never committed.
     pub(crate) handovers: Handovers,
@@ -73,18 +74,18 @@ pub(crate) struct Leading {
     /// Streams on which a follower has a session with this leader.
     pub(crate) streams: SmallVec<[Rc<StreamToFollower>; 2]>,
     /// The high watermark and log start that the streams were last told.
-    announced_offsets: (HighWatermark, LogStartOffset),
+    offsets_told_to_followers: (HighWatermark, LogStartOffset),
     /// The last proposed change of in-sync replicas that was logged, so that each change is logged once.
     pub(crate) logged_proposal: Option<IsrProposal>,
     pub(crate) tombstones: LeaderTombstones,
-    pub(super) markers: LastMarkers,
+    pub(super) last_markers: LastMarkers,
     /// Until this time the leader refuses producers, because an in-sync follower has reported that its disk is at its
     /// usage limit.
     pub(super) follower_full_until: Monotonic,
     pub(crate) tiering: LeaderTiering,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
-    begin_offsets: SmallVec<[(i64, Option<i64>); 1]>,
+    batch_base_searches: SmallVec<[(i64, Option<i64>); 1]>,
 }
 
 /// The base offset of the first batch that a follower needs.
@@ -96,9 +97,9 @@ pub(crate) enum BeginOffset {
     },
 }
 
-/// How many searches for a follower's first batch a leader remembers. Followers of one partition mostly need the same
-/// offset.
-const BEGIN_OFFSETS_MAX: usize = 8;
+/// How many lookups of the batch at which a follower must begin copying a leader remembers. A few are enough, because
+/// the followers of one partition mostly need the same offset.
+const BATCH_BASE_SEARCHES_MAX: usize = 8;
 
 /// A follower, and the stream from its leader.
 pub(crate) struct Following {
@@ -107,7 +108,7 @@ pub(crate) struct Following {
     pub(crate) stream: Option<Rc<StreamToLeader>>,
     /// Is an ack queued that was not sent yet?
     pub(crate) ack_is_due: bool,
-    pub(crate) refusal_backoff: RefusalBackoff,
+    pub(crate) session_retry_backoff: SessionRetryBackoff,
     /// Whether the follower has logged that its leader lacks committed records.
     pub(crate) has_warned: bool,
     /// For a compacted log, the offset up to which all replicas have flushed, as last reported by the leader.
@@ -118,13 +119,13 @@ pub(crate) struct Following {
 
 /// The growing pause of a follower that has refused its leader's data, before it requests a new replication session.
 #[derive(Default)]
-pub(crate) struct RefusalBackoff {
+pub(crate) struct SessionRetryBackoff {
     /// How often in a row the follower has refused the leader's data.
     times: u32,
     is_pausing: bool,
 }
 
-impl RefusalBackoff {
+impl SessionRetryBackoff {
     /// Begins a pause before the next session request, and returns its length, which grows each time. Returns `None` if
     /// a pause is already running.
     pub(crate) fn begin_pause(&mut self) -> Option<Duration> {
@@ -160,7 +161,7 @@ impl LocalReplica {
             tier: None,
             metrics,
             is_dirty: false,
-            tail: TailUsage::default(),
+            tail_memory: TailUsage::default(),
             at_work,
             proof: Proof::default(),
             handovers: Handovers::default(),
@@ -243,8 +244,9 @@ pub(crate) struct PlannedRead {
 }
 
 impl PlannedRead {
-    /// Makes the read withhold a first batch of more than `bytes`, as [`ReadPlan::within`] does.
-    pub(crate) fn within(self, bytes: usize, from_offset: i64) -> PlannedRead {
+    /// Makes the read return no records if its first batch is larger than `bytes`, and report the batch's size instead
+    /// ([`ReadPlan::within`]).
+    pub(crate) fn withhold_batch_above(self, bytes: usize, from_offset: i64) -> PlannedRead {
         PlannedRead { plan: self.plan.within(bytes, from_offset), ..self }
     }
     /// Whether the records are older than the log's tail in memory.
@@ -257,7 +259,8 @@ impl PlannedRead {
     pub(crate) async fn execute(self) -> Result<ReadDone, ReadError> {
         self.plan.execute().await
     }
-    /// As [`PlannedRead::execute`], but gives way to producers.
+    /// Executes the read like [`PlannedRead::execute`], but pauses as needed so that producers keep priority on the
+    /// disk.
     pub(crate) async fn execute_paced(self) -> Result<ReadDone, ReadError> {
         self.dir.read(self.plan).await
     }
@@ -295,19 +298,19 @@ impl Leading {
     }
 
     pub(crate) fn new(leader: Leader, end_at_undeletion: Option<i64>, now: Monotonic) -> Leading {
-        let announced_offsets = (leader.offsets().high_watermark(), leader.offsets().log_start());
+        let offsets_told_to_followers = (leader.offsets().high_watermark(), leader.offsets().log_start());
         Leading {
             leader,
             since: now,
             end_at_undeletion,
             streams: SmallVec::new(),
-            announced_offsets,
+            offsets_told_to_followers,
             logged_proposal: None,
             tombstones: LeaderTombstones::default(),
-            markers: LastMarkers::default(),
+            last_markers: LastMarkers::default(),
             follower_full_until: Monotonic(0),
             tiering: LeaderTiering::default(),
-            begin_offsets: SmallVec::new(),
+            batch_base_searches: SmallVec::new(),
         }
     }
 
@@ -339,32 +342,32 @@ impl Leading {
         if offset >= self.leader.offsets().log_end().0 {
             return BeginOffset::Known(offset);
         }
-        let found = self.begin_offsets.iter().find(|(wanted, _)| *wanted == offset).and_then(|(_, begin)| *begin);
+        let found = self.batch_base_searches.iter().find(|(wanted, _)| *wanted == offset).and_then(|(_, begin)| *begin);
         found.or_else(|| log.batch_start(offset)).map_or(BeginOffset::OnDisk { offset }, BeginOffset::Known)
     }
     /// Notes that the log is searched for the batch that holds `offset`. Returns false if that search has begun
     /// already.
     pub(crate) fn begin_search(&mut self, offset: i64) -> bool {
-        let is_new = self.begin_offsets.iter().all(|(wanted, _)| *wanted != offset);
+        let is_new = self.batch_base_searches.iter().all(|(wanted, _)| *wanted != offset);
         if is_new {
-            if self.begin_offsets.len() == BEGIN_OFFSETS_MAX {
-                self.begin_offsets.remove(0);
+            if self.batch_base_searches.len() == BATCH_BASE_SEARCHES_MAX {
+                self.batch_base_searches.remove(0);
             }
-            self.begin_offsets.push((offset, None));
+            self.batch_base_searches.push((offset, None));
         }
         is_new
     }
     /// Notes the base offset of the batch that holds `offset`. If `begin` is `None`, the batch was not found, and is
     /// searched for again when a follower asks.
     pub(crate) fn end_search(&mut self, offset: i64, begin: Option<i64>) {
-        self.begin_offsets.retain(|(wanted, _)| *wanted != offset);
-        self.begin_offsets.extend(begin.map(|begin| (offset, Some(begin))));
+        self.batch_base_searches.retain(|(wanted, _)| *wanted != offset);
+        self.batch_base_searches.extend(begin.map(|begin| (offset, Some(begin))));
     }
-    /// Forgets the searches that led into the middle of the batch at `begin_offset`, once a follower's session begins
-    /// there. The next follower must search again, because compaction may replace the batch with a gap, which is sent
-    /// only from the needed offset on.
+    /// Forgets the cached lookups of offsets in the middle of the batch at `begin_offset`, once a follower's session
+    /// begins at that batch. A later follower must look its offset up again: compaction may have removed the batch by
+    /// then, and that follower must then begin at the very offset that it needs.
     pub(crate) fn forget_search(&mut self, begin_offset: i64) {
-        self.begin_offsets.retain(|(wanted, begin)| *begin != Some(begin_offset) || *wanted == begin_offset);
+        self.batch_base_searches.retain(|(wanted, begin)| *begin != Some(begin_offset) || *wanted == begin_offset);
     }
 
     /// The log has grown: synchronous followers are sent the new batches at once, in parallel with the local flush.
@@ -372,16 +375,16 @@ impl Leading {
         self.streams_to(false).for_each(|stream| stream.on_grown(id));
     }
 
-    /// Has the followers told of the high watermark and the log start, if either has changed.
+    /// Sends the followers the high watermark and the log start offset, if either has changed.
     pub(crate) fn on_moved(&mut self, id: PartitionId) {
         if self.streams.is_empty() {
             return;
         }
         let offsets = (self.leader.offsets().high_watermark(), self.leader.offsets().log_start());
-        if self.announced_offsets != offsets {
-            let is_trimmed = self.announced_offsets.1 != offsets.1;
-            self.announced_offsets = offsets;
-            self.streams.iter().for_each(|stream| stream.on_moved(id, is_trimmed));
+        if self.offsets_told_to_followers != offsets {
+            let is_trimmed = self.offsets_told_to_followers.1 != offsets.1;
+            self.offsets_told_to_followers = offsets;
+            self.streams.iter().for_each(|stream| stream.on_offsets_moved(id, is_trimmed));
             self.streams_to(true).for_each(|stream| stream.on_grown(id));
         }
     }
@@ -398,7 +401,7 @@ impl Role {
             follower: Follower::new(leader_epoch, offsets, injected),
             stream: None,
             ack_is_due: false,
-            refusal_backoff: RefusalBackoff::default(),
+            session_retry_backoff: SessionRetryBackoff::default(),
             has_warned: false,
             everywhere_end: 0,
             readers: None,

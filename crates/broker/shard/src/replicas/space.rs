@@ -55,8 +55,9 @@ impl FullDiskRemedies {
             && !self.holds_coordinator_state(id)
     }
 
-    /// Whether the broker's replica is in sync and not being added. Only such a replica may have records deleted for
-    /// its full disk. Any other replica must stop copying instead.
+    /// Whether the broker's replica is in sync, and is not just being added by a reassignment. Only for such a replica
+    /// may the partition delete records to free a full disk. Any other replica with a full disk must stop copying
+    /// instead.
     fn is_needed(&self, id: PartitionId, broker: BrokerId) -> bool {
         let is_needed = |it: &Partition| it.isr.contains(&broker) && !it.adding.contains(&broker);
         self.cx.view.borrow_image().partition(id).is_some_and(is_needed)

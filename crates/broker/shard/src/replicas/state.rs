@@ -52,12 +52,12 @@ pub(crate) enum TruncationStage {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ReplicaState {
     condition: Condition,
-    /// The log has failed earlier, and has been repaired. The report of that failure may still reach the controller,
-    /// and must then be taken back.
+    /// The log had failed, and has since been repaired. The report of the failure may still reach the controller, so
+    /// the repair must be reported too.
     was_repaired: bool,
-    truncation: Option<TruncationStage>,
+    truncation_stage: Option<TruncationStage>,
     /// The replica follows no leader for now, because it may be about to change its data directory.
-    is_paused: bool,
+    is_following_paused: bool,
 }
 
 impl ReplicaState {
@@ -224,25 +224,29 @@ impl ReplicaStates {
 
     /// Whether the replica's log is being truncated, or about to be.
     pub(crate) fn is_truncating(&self, id: PartitionId) -> bool {
-        self.truncation(id).is_some()
+        self.truncation_stage(id).is_some()
     }
 
-    pub(crate) fn truncation(&self, id: PartitionId) -> Option<TruncationStage> {
-        self.get(id, |state| state.truncation)
+    pub(crate) fn truncation_stage(&self, id: PartitionId) -> Option<TruncationStage> {
+        self.get(id, |state| state.truncation_stage)
     }
 
     /// Sets the stage of the replica's truncation, and returns the previous stage. `None` ends the truncation.
-    pub(crate) fn set_truncation(&self, id: PartitionId, stage: Option<TruncationStage>) -> Option<TruncationStage> {
-        self.change(id, |state| std::mem::replace(&mut state.truncation, stage))
+    pub(crate) fn set_truncation_stage(
+        &self,
+        id: PartitionId,
+        stage: Option<TruncationStage>,
+    ) -> Option<TruncationStage> {
+        self.change(id, |state| std::mem::replace(&mut state.truncation_stage, stage))
     }
 
     /// Whether the replica follows no leader for now, because it may be about to change its data directory.
-    pub(crate) fn is_paused(&self, id: PartitionId) -> bool {
-        self.get(id, |state| state.is_paused)
+    pub(crate) fn is_following_paused(&self, id: PartitionId) -> bool {
+        self.get(id, |state| state.is_following_paused)
     }
 
-    pub(crate) fn set_paused(&self, id: PartitionId, is_paused: bool) {
-        self.change(id, |state| state.is_paused = is_paused);
+    pub(crate) fn set_following_paused(&self, id: PartitionId, is_following_paused: bool) {
+        self.change(id, |state| state.is_following_paused = is_following_paused);
     }
 }
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub(crate) struct LeaderTiering {
     /// A replica's disk needs the space of the uploaded records below this offset.
     pub(crate) evict_below: i64,
     pub(crate) flaws: Flaws,
-    /// Whether this leader has seen its cluster among the topic's [`tier::Owners`].
+    /// Whether this leader has seen its cluster among the topic's [`tier::FolderOwners`].
     pub(crate) is_owner: bool,
     /// How many uploads in a row were not committed.
     pub(crate) wasted_uploads: u32,

@@ -25,53 +25,55 @@ use crate::outbox::Outbox;
 
 /// The subscriptions of all fetch sessions to the partitions of a shard. A subscription has a partition's new records
 /// pushed to a session that has read to the end of the log.
-pub(crate) struct Subscriptions {
+pub(crate) struct FetchSubscriptions {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
-    sessions: RefCell<Map<Subscriber, Session>>,
-    /// The sessions that have been told to expect a report, which has yet to be sent.
-    announced: Rc<Outbox<Subscriber>>,
+    sessions: RefCell<Map<Subscriber, SubscribedSession>>,
+    /// The fetch sessions that have been told that a report with their partitions' changes is coming, and have yet to
+    /// get it.
+    awaiting_report: Rc<Outbox<Subscriber>>,
 }
 
 /// A fetch session's subscriptions on this shard.
-struct Session {
+struct SubscribedSession {
     reader: Reader,
     /// Whose quota pays for the processor time of the deliveries.
-    payer: Payer,
-    subscriptions: Map<Slot, Subscription>,
+    quota_payer: Payer,
+    subscriptions: Map<Slot, PartitionSubscription>,
     woken: Rc<WokenSubscriptions>,
 }
 
 /// A fetch session's subscription to the new records of one partition.
-struct Subscription {
+struct PartitionSubscription {
     id: SubscriptionId,
-    /// The read for the next delivery.
+    /// The read that fetches the next records to push to the session.
     part: FetchPart,
     /// The log start offset when the subscription began. If it rises, the subscription ends, because records that are
     /// on their way to the session may have been deleted.
     log_start_offset: i64,
     ticket: FetchTicket,
     /// The follower's list of waiters that has this subscription, if a follower serves it.
-    on_follower: Option<Rc<FollowerReaders>>,
+    follower_readers: Option<Rc<FollowerReaders>>,
 }
 
-/// The subscriptions of a session that have been woken since its last report.
+/// Those subscriptions of a fetch session whose partitions may have changed since the session was last sent a report of
+/// changes.
 pub(crate) struct WokenSubscriptions {
     slots: RefCell<BTreeSet<Slot>>,
     shard: ShardId,
     feed: Arc<FeedSender>,
-    /// Whether the session has been told to expect a report.
-    is_announced: Cell<bool>,
-    announced: Rc<Outbox<Subscriber>>,
+    /// Whether the fetch session has been told that a report of its partitions' changes is coming.
+    expects_report: Cell<bool>,
+    awaiting_report: Rc<Outbox<Subscriber>>,
 }
 
 impl WokenSubscriptions {
     /// Marks a subscription as woken, and tells the session to expect a report unless it does already.
     pub(super) fn add(&self, slot: Slot) {
         self.slots.borrow_mut().insert(slot);
-        if !self.is_announced.replace(true) {
+        if !self.expects_report.replace(true) {
             self.feed.announce(self.shard);
-            self.announced.push(self.feed.subscriber);
+            self.awaiting_report.push(self.feed.subscriber);
         }
     }
 
@@ -80,16 +82,16 @@ impl WokenSubscriptions {
     }
 }
 
-impl Subscriptions {
-    pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> Subscriptions {
-        Subscriptions { cx, replicas, sessions: RefCell::default(), announced: Rc::default() }
+impl FetchSubscriptions {
+    pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>) -> FetchSubscriptions {
+        FetchSubscriptions { cx, replicas, sessions: RefCell::default(), awaiting_report: Rc::default() }
     }
 
-    /// Waits for sessions that have been told to expect a report, and returns them. The caller must send each its
-    /// report with [`Subscriptions::report_changes`].
-    pub(crate) async fn next_announced(&self) -> Vec<Subscriber> {
-        self.announced.filled().await;
-        self.announced.take()
+    /// Waits until some fetch sessions have been told that a report of their partitions' changes is coming, and returns
+    /// those sessions. The caller must send each its report with [`FetchSubscriptions::report_changes`].
+    pub(crate) async fn next_awaiting_report(&self) -> Vec<Subscriber> {
+        self.awaiting_report.filled().await;
+        self.awaiting_report.take()
     }
 
     /// Subscribes the fetch session of `call` to each partition that the call has read to its end, and ends the
@@ -101,18 +103,23 @@ impl Subscriptions {
         };
         let mut sessions = self.sessions.borrow_mut();
         let session = sessions.entry(feed.subscriber).or_insert_with(|| {
-            let announced = self.announced.clone();
+            let awaiting_report = self.awaiting_report.clone();
             let woken = WokenSubscriptions {
                 slots: RefCell::default(),
                 shard: self.cx.id,
                 feed,
-                is_announced: false.into(),
-                announced,
+                expects_report: false.into(),
+                awaiting_report,
             };
-            Session { reader: call.reader.clone(), payer: None, subscriptions: Map::default(), woken: Rc::new(woken) }
+            SubscribedSession {
+                reader: call.reader.clone(),
+                quota_payer: None,
+                subscriptions: Map::default(),
+                woken: Rc::new(woken),
+            }
         });
         session.reader = call.reader;
-        session.payer = meter::payer();
+        session.quota_payer = meter::payer();
         for ((slot, part), outcome) in slots.into_iter().zip(call.parts).zip(outcomes) {
             self.end_subscription(session, slot);
             if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(session.reader.isolation)) {
@@ -144,12 +151,12 @@ impl Subscriptions {
         let Some(session) = sessions.get_mut(&to) else { return };
         let woken = session.woken.clone();
         let mut report = Report::default();
-        meter::run(&self.cx.rt, session.payer.clone(), || {
+        meter::run(&self.cx.rt, session.quota_payer.clone(), || {
             while let Some(slot) = woken.pop() {
                 let Some(subscription) = session.subscriptions.get_mut(&slot) else { continue };
-                // Park again, because the replica may have been reopened, or the follower may have a new replication
-                // session.
-                let is_delivered = self.park(subscription, &woken, &session.reader)
+                // Register the subscription with the replica again, because the replica may have been reopened, or the
+                // follower may have a new replication session.
+                let is_delivered = self.register_with_replica(subscription, &woken, &session.reader)
                     && read(subscription.part, &session.reader, &woken.feed).is_some_and(|fetched| {
                         subscription.part.offset = fetched.next_offset;
                         fetched.log_start_offset == subscription.log_start_offset
@@ -161,20 +168,32 @@ impl Subscriptions {
                 }
             }
         });
-        woken.is_announced.set(false);
+        woken.expects_report.set(false);
         woken.feed.send(self.cx.id, report);
     }
 
-    fn begin_subscription(&self, session: &mut Session, id: SubscriptionId, read: FetchPart, fetched: &Fetched) {
+    fn begin_subscription(
+        &self,
+        session: &mut SubscribedSession,
+        id: SubscriptionId,
+        read: FetchPart,
+        fetched: &Fetched,
+    ) {
         let waiter = OffsetWaiter::Subscription(session.woken.clone(), id.slot);
-        let ticket = self.replicas.watches.insert(waiter);
-        // A read that waits for the remote store has not checked the consumer's last leader epoch yet. Keeping that
-        // epoch prevents deliveries, so an ordinary read makes the check.
+        let ticket = self.replicas.offset_waiters.insert(waiter);
+        // If the read still waits for the remote store, the consumer's last leader epoch has not been checked for
+        // divergence. The subscription then keeps that epoch. No records are pushed for a subscription with an epoch,
+        // so the session falls back to an ordinary read, which makes the check.
         let last_fetched_epoch = read.last_fetched_epoch.filter(|_| fetched.is_loading);
         let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch, ..read };
-        let mut subscription =
-            Subscription { id, part, log_start_offset: fetched.log_start_offset, ticket, on_follower: None };
-        if !self.park(&mut subscription, &session.woken, &session.reader)
+        let mut subscription = PartitionSubscription {
+            id,
+            part,
+            log_start_offset: fetched.log_start_offset,
+            ticket,
+            follower_readers: None,
+        };
+        if !self.register_with_replica(&mut subscription, &session.woken, &session.reader)
             || !self.is_unchanged_since_read(&part, fetched)
         {
             session.woken.add(id.slot);
@@ -188,20 +207,26 @@ impl Subscriptions {
         self.replicas.table().get(part.partition).is_some_and(|replica| {
             replica.reported_start_offset() == fetched.log_start_offset
                 && replica.role.offsets().high_watermark().0 == fetched.high_watermark
-                && (!fetched.is_loading || self.awaits_store(part))
+                && (!fetched.is_loading || self.awaits_remote_store(part))
         })
     }
 
     /// Whether a download or a search in the remote store that this read needs is still running.
-    fn awaits_store(&self, part: &FetchPart) -> bool {
+    fn awaits_remote_store(&self, part: &FetchPart) -> bool {
         self.replicas.remote.is_pending(part.partition, part.offset)
             || part
                 .last_fetched_epoch
-                .is_some_and(|epoch| self.replicas.remote.epoch_ends.is_pending((part.partition, epoch)))
+                .is_some_and(|epoch| self.replicas.remote.epoch_end_searches.is_pending((part.partition, epoch)))
     }
 
-    /// Makes sure that the replica's present role wakes the subscription. Returns false if it does not serve the reader.
-    fn park(&self, subscription: &mut Subscription, woken: &Rc<WokenSubscriptions>, reader: &Reader) -> bool {
+    /// Registers the subscription with the partition's leader or follower on this shard, which then wakes it when its
+    /// offsets move. Returns false if that replica cannot serve the reader.
+    fn register_with_replica(
+        &self,
+        subscription: &mut PartitionSubscription,
+        woken: &Rc<WokenSubscriptions>,
+        reader: &Reader,
+    ) -> bool {
         let FetchPart { partition, current_leader_epoch, .. } = subscription.part;
         let Ok(mut replica) = self.replicas.readable(partition, current_leader_epoch, reader.location.is_some()) else {
             return false;
@@ -213,21 +238,24 @@ impl Subscriptions {
                 true
             }
             Role::Follower(following) if following.serves_readers(partition, &self.cx) => {
-                let readers = subscription.on_follower.get_or_insert_with(|| {
+                let readers = subscription.follower_readers.get_or_insert_with(|| {
                     let readers = following.readers(partition);
                     readers.park(OffsetWaiter::Subscription(woken.clone(), subscription.id.slot));
                     readers
                 });
-                following.has(readers)
+                following.has_readers(readers)
             }
             Role::Follower(_) => false,
         }
     }
 
-    fn end_subscription(&self, session: &mut Session, slot: Slot) {
-        let Some(Subscription { part, ticket, on_follower, .. }) = session.subscriptions.remove(&slot) else { return };
+    fn end_subscription(&self, session: &mut SubscribedSession, slot: Slot) {
+        let Some(PartitionSubscription { part, ticket, follower_readers, .. }) = session.subscriptions.remove(&slot)
+        else {
+            return;
+        };
         let waiter = self.replicas.end_watch(part.partition, ticket);
-        on_follower.inspect(|readers| readers.unpark(&waiter));
+        follower_readers.inspect(|readers| readers.unpark(&waiter));
         session.woken.slots.borrow_mut().remove(&slot);
     }
 }

@@ -114,7 +114,7 @@ impl Table {
         self.get(id)?.role.leader()
     }
     /// The partition's leader, if this shard leads it in `leader_epoch`.
-    pub(crate) fn leader_in(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<&Leader> {
+    pub(crate) fn leader_in_epoch(&self, id: PartitionId, leader_epoch: LeaderEpoch) -> Option<&Leader> {
         self.leader(id).filter(|leader| leader.leader_epoch() == leader_epoch)
     }
     pub(crate) fn leading(&mut self, id: PartitionId) -> Option<&mut Leading> {

@@ -18,9 +18,9 @@ use storage::log::TailUsage;
 use super::{LocalReplica, Table};
 use budget::TailBudget;
 
-/// Logs without readers may keep the budget for cached records divided by this number. Their records serve a first
-/// consumer, and a follower that becomes the leader.
-const UNREAD_DIVISOR: usize = 8;
+/// Logs without readers are evicted from first, until their cached records take only the budget divided by this number.
+/// They keep that much for a consumer that begins to read, or for a follower that becomes the leader.
+const READERLESS_BUDGET_DIVISOR: usize = 8;
 
 /// The memory that the tails take together, as of each log's last flush cycle.
 pub(super) struct Tails {
@@ -29,9 +29,9 @@ pub(super) struct Tails {
     pinned_bytes: usize,
     with_readers: CachedRecords,
     without_readers: CachedRecords,
-    /// A logical clock that rises whenever a log is counted. Records get its value, which orders the records of all
-    /// logs by age.
-    stamp: u64,
+    /// A counter that rises whenever the memory of a log's tail is recounted. New records are stamped with its value,
+    /// so that the records of all logs can be evicted in the order of their age.
+    logical_clock: u64,
 }
 
 /// The cached records of one class of logs: those with readers, or those without.
@@ -39,7 +39,7 @@ pub(super) struct Tails {
 struct CachedRecords {
     bytes: usize,
     /// The logs that have cached records, ordered by the age of their oldest one ([`TailUsage::oldest`]).
-    logs: BTreeSet<(u64, PartitionId)>,
+    logs_by_oldest_record: BTreeSet<(u64, PartitionId)>,
 }
 
 impl Tails {
@@ -50,38 +50,38 @@ impl Tails {
             pinned_bytes: 0,
             with_readers: CachedRecords::default(),
             without_readers: CachedRecords::default(),
-            stamp: 0,
+            logical_clock: 0,
         }
     }
 
     /// Updates the totals after a log's tail may have grown or shrunk.
     pub(super) fn count(&mut self, replica: &mut LocalReplica) {
-        self.stamp += 1;
-        replica.log.stamp_tail(self.stamp, replica.role.offsets().high_watermark().0);
+        self.logical_clock += 1;
+        replica.log.stamp_tail(self.logical_clock, replica.role.offsets().high_watermark().0);
         self.budget.on_missed(replica.log.take_missed_bytes());
-        let before = std::mem::replace(&mut replica.tail, replica.log.tail_usage());
-        self.replace(replica.id, before, replica.tail);
+        let before = std::mem::replace(&mut replica.tail_memory, replica.log.tail_usage());
+        self.replace_usage(replica.id, before, replica.tail_memory);
     }
 
     /// Subtracts the tail of a log that is closed.
-    pub(super) fn forget(&mut self, replica: &mut LocalReplica) {
-        self.replace(replica.id, std::mem::take(&mut replica.tail), TailUsage::default());
+    pub(super) fn subtract_closed_log(&mut self, replica: &mut LocalReplica) {
+        self.replace_usage(replica.id, std::mem::take(&mut replica.tail_memory), TailUsage::default());
     }
 
     /// Replaces a log's earlier usage with its current one in the totals.
-    fn replace(&mut self, id: PartitionId, before: TailUsage, after: TailUsage) {
+    fn replace_usage(&mut self, id: PartitionId, before: TailUsage, after: TailUsage) {
         self.pinned_bytes = self.pinned_bytes - before.pinned_bytes + after.pinned_bytes;
-        self.class_of(before).bytes -= before.cached_bytes;
-        self.class_of(after).bytes += after.cached_bytes;
+        self.cached_records_for(before).bytes -= before.cached_bytes;
+        self.cached_records_for(after).bytes += after.cached_bytes;
         if (before.is_read, before.oldest) != (after.is_read, after.oldest) {
             if let Some(stamp) = before.oldest {
-                self.class_of(before).logs.remove(&(stamp, id));
+                self.cached_records_for(before).logs_by_oldest_record.remove(&(stamp, id));
             }
-            self.class_of(after).logs.extend(after.oldest.map(|stamp| (stamp, id)));
+            self.cached_records_for(after).logs_by_oldest_record.extend(after.oldest.map(|stamp| (stamp, id)));
         }
     }
 
-    fn class_of(&mut self, tail: TailUsage) -> &mut CachedRecords {
+    fn cached_records_for(&mut self, tail: TailUsage) -> &mut CachedRecords {
         if tail.is_read { &mut self.with_readers } else { &mut self.without_readers }
     }
 
@@ -89,14 +89,14 @@ impl Tails {
         while let Some(id) = self.next_to_evict() {
             let replica = table.get_mut(id).expect("a log is forgotten when it leaves the table");
             let before = replica.log.tail_usage();
-            // A log whose class (with or without readers) has changed since it was counted loses nothing now. Counting
-            // it again moves it to its new class.
-            if before.is_read == replica.tail.is_read {
+            // Evict nothing if the log has gained or lost its readers since it was last counted, because it was then
+            // chosen from the wrong class. The recount below moves it to the right class.
+            if before.is_read == replica.tail_memory.is_read {
                 replica.log.evict_oldest_chunk();
             }
             self.count(replica);
             if before.is_read {
-                self.budget.on_evicted(before.cached_bytes - replica.tail.cached_bytes);
+                self.budget.on_evicted(before.cached_bytes - replica.tail_memory.cached_bytes);
             }
         }
     }
@@ -105,10 +105,10 @@ impl Tails {
         if self.bytes() <= self.bytes_max() {
             return None;
         }
-        let unread_bytes_min = self.budget.cached_bytes_max(self.pinned_bytes) / UNREAD_DIVISOR;
+        let unread_bytes_min = self.budget.cached_bytes_max(self.pinned_bytes) / READERLESS_BUDGET_DIVISOR;
         let class =
             if self.without_readers.bytes > unread_bytes_min { &self.without_readers } else { &self.with_readers };
-        class.logs.first().map(|(_, id)| *id)
+        class.logs_by_oldest_record.first().map(|(_, id)| *id)
     }
 
     pub(super) fn bytes(&self) -> usize {

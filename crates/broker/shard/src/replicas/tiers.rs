@@ -34,8 +34,8 @@ pub(crate) fn continues(log: &Log, tier: &Tier) -> bool {
         || offsets.log_end_offset >= tier.end_offset && !contradicts(log.epochs(), tier)
 }
 
-/// Whether the log has another leader epoch at the tier's last record than the tier.
-/// An unknown epoch proves nothing: after a crash, a log may begin with records again whose epochs it has trimmed.
+/// Whether the log and the tier disagree about the leader epoch of the last uploaded record. Returns false if the log
+/// does not know that record's epoch: a crash can bring back trimmed records without their epochs.
 fn contradicts(epochs: &EpochCache, tier: &Tier) -> bool {
     tier.stored
         .as_ref()
@@ -78,7 +78,7 @@ impl LocalReplica {
     }
 
     /// The tier, if it has uploads and this replica is the leader that serves clients.
-    pub(crate) fn served_tier(&self) -> Option<&Arc<Tier>> {
+    pub(crate) fn tier_if_leading(&self) -> Option<&Arc<Tier>> {
         self.tier.as_ref().filter(|tier| tier.stored.is_some() && self.role.serves())
     }
 
@@ -137,9 +137,9 @@ impl Replicas {
         found.ok()
     }
 
-    /// See [`LocalReplica::served_tier`].
-    pub(crate) fn served_tiers(&self) -> Vec<(PartitionId, Arc<Tier>)> {
-        self.table().iter().filter_map(|replica| Some((replica.id, replica.served_tier()?.clone()))).collect()
+    /// The tiers with uploads of all partitions for which this shard is the leader and serves clients.
+    pub(crate) fn led_tiers(&self) -> Vec<(PartitionId, Arc<Tier>)> {
+        self.table().iter().filter_map(|replica| Some((replica.id, replica.tier_if_leading()?.clone()))).collect()
     }
 
     /// The partitions that are tiered, or still have a tier from the time when they were.
@@ -148,7 +148,8 @@ impl Replicas {
         self.table().iter().filter(is_tiered).map(|replica| replica.id).collect()
     }
 
-    /// Whether any replica has records, and a tier that has none yet.
+    /// Whether any replica of a tiered partition has records, while none of that partition's records has been uploaded
+    /// yet.
     pub(crate) fn awaits_first_upload(&self) -> bool {
         self.table().iter().any(|replica| {
             let log_end_offset = replica.role.offsets().log_end().0;
@@ -175,7 +176,7 @@ impl Replicas {
         self.trim(id, offset);
     }
 
-    /// See [`LocalReplica::trim`].
+    /// Moves the start of the local log up to `offset`, if this shard leads the partition and serves clients.
     pub(crate) fn trim(&self, id: PartitionId, offset: i64) {
         self.update(|table, effects| table.get_mut(id).map(|replica| replica.trim(offset, effects)));
     }

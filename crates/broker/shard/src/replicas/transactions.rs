@@ -10,7 +10,7 @@ use model::{LeaderEpoch, PartitionId, ProducerId};
 use records::batch;
 use storage::producers::ProducerState;
 
-use super::{LocalReplica, Replicas, Role, WaitPurpose};
+use super::{LocalReplica, Replicas, ReplicationWaitPurpose, Role};
 use crate::Map;
 
 /// The last marker of each producer in one leader epoch.
@@ -19,14 +19,15 @@ pub(crate) struct LastMarkers {
     last: Map<ProducerId, LastMarker>,
     /// How often the markers of forgotten producers have been removed.
     purges: u64,
-    /// How many markers were left after the last such removal.
+    /// How many markers remained after the markers of forgotten producers were last removed.
     kept_by_last_purge: usize,
 }
 
 #[derive(Clone, Copy)]
 struct LastMarker {
-    /// The coordinator's epoch, and the offset of the coordinator's record with the transaction's outcome. Both only
-    /// rise, so a marker without a greater pair is a copy. `None` if only operators have written markers.
+    /// Identifies the coordinator's decision that the marker carries out: the coordinator's epoch, and the offset of
+    /// its record with the transaction's outcome. Both only rise, so a later marker whose pair is not greater is a
+    /// duplicate. `None` if only operators' tools have written markers.
     origin: Option<(i32, i64)>,
     end_offset: i64,
 }
@@ -36,7 +37,8 @@ struct LastMarker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EnlistGuard {
     leader_epoch: LeaderEpoch,
-    /// The number of purges of [`LastMarkers`], and the end offset of the producer's last marker.
+    /// Changes whenever the producer gets another marker: the value of [`LastMarkers::purges`], and the end offset of
+    /// the producer's last marker.
     last_marker: (u64, Option<i64>),
     /// The latest coordinator epoch that the log has seen for the producer. A coordinator with a lower epoch is
     /// outdated, but may still answer from its memory.
@@ -46,7 +48,7 @@ pub(crate) struct EnlistGuard {
 impl LocalReplica {
     /// Returns `None` if the producer's transaction is open in this partition. Otherwise the coordinator must confirm
     /// the partition, and the returned guard tells later whether its answer still holds.
-    pub(super) fn guard(&self, producer: Producer) -> Result<Option<EnlistGuard>, ProduceError> {
+    pub(super) fn enlist_guard(&self, producer: Producer) -> Result<Option<EnlistGuard>, ProduceError> {
         let Role::Leader(leading) = &self.role else { return Err(ProduceError::NotLeader) };
         let open_max = match self.log.is_full_of_spanning_aborts() {
             true => limits::OPEN_TRANSACTIONS_CROWDED_MAX,
@@ -61,7 +63,7 @@ impl LocalReplica {
             }
             _ => {}
         }
-        let LastMarkers { last, purges, .. } = &leading.markers;
+        let LastMarkers { last, purges, .. } = &leading.last_markers;
         Ok(Some(EnlistGuard {
             leader_epoch: leading.leader.leader_epoch(),
             last_marker: (*purges, last.get(&producer.id).map(|marker| marker.end_offset)),
@@ -71,26 +73,32 @@ impl LocalReplica {
 }
 
 impl Replicas {
-    /// Calls [`LocalReplica::guard`] on the partition's replica.
-    pub(crate) fn guard(&self, id: PartitionId, producer: Producer) -> Result<Option<EnlistGuard>, ProduceError> {
-        self.table().get(id).ok_or(ProduceError::NotLeader)?.guard(producer)
+    /// Returns `None` if the producer's transaction is open in the partition. Otherwise returns the producer's state,
+    /// for a later check that the coordinator's answer still holds ([`LocalReplica::enlist_guard`]).
+    pub(crate) fn enlist_guard(
+        &self,
+        id: PartitionId,
+        producer: Producer,
+    ) -> Result<Option<EnlistGuard>, ProduceError> {
+        self.table().get(id).ok_or(ProduceError::NotLeader)?.enlist_guard(producer)
     }
 
-    /// Appends a transaction's commit or abort marker, unless it is a copy of an earlier one. Returns the marker's
+    /// Appends a transaction's commit or abort marker, unless it is a duplicate of an earlier one. Returns the marker's
     /// offset if it is new, and a future that waits until it is replicated.
     pub(crate) fn write_marker(
         &self,
         call: &WriteMarker,
     ) -> Result<(Option<i64>, impl Future<Output = Result<(), ProduceError>> + use<>), ProduceError> {
         let WriteMarker { partition: id, leader_epoch, mut marker, .. } = *call;
-        let wait = |end_offset| self.until_replicated(id, leader_epoch, end_offset, WaitPurpose::AckSingleWrite);
+        let wait =
+            |end_offset| self.until_replicated(id, leader_epoch, end_offset, ReplicationWaitPurpose::AckSingleWrite);
         let origin = call.prepare_offset.map(|offset| (marker.coordinator_epoch, offset));
         let replica = self.led(id, Some(leader_epoch)).map_err(|_| ProduceError::NotLeader)?;
         let Role::Leader(leading) = &replica.role else { return Err(ProduceError::NotLeader) };
         if replica.log.config().is_importing {
             return Err(ProduceError::Importing);
         }
-        let last = leading.markers.last.get(&marker.producer.id).copied();
+        let last = leading.last_markers.last.get(&marker.producer.id).copied();
         let state = replica.log.producers().state(marker.producer.id);
         let marker_offset = replica.log.producers().last_marker_offset(marker.producer.id);
         // The append and the wait below borrow the table again.
@@ -101,7 +109,8 @@ impl Replicas {
         check_epochs(call, state)?;
         if call.prepare_offset.is_none() {
             if state.is_none_or(|state| state.open_since.is_none()) {
-                // The transaction is not open, so an operator's tool repeats an abort whose answer was lost.
+                // An operator's tool aborts a transaction that is not open. If the producer has a marker, assume that
+                // the tool repeats an abort whose answer was lost, and succeed once that marker is replicated.
                 return Ok((None, wait(marker_offset.ok_or(ProduceError::InvalidTransactionState)? + 1)));
             }
             // An operator's epoch must not fence the coordinator, whose markers would then be refused for ever.
@@ -110,7 +119,9 @@ impl Replicas {
         let offsets = self.append_own(id, leader_epoch, &batch::marker(&marker, self.cx.rt.wall_ms()))?;
         let last = LastMarker { origin: origin.or(last.and_then(|last| last.origin)), end_offset: offsets.end };
         if let Some(LocalReplica { role: Role::Leader(leading), log, .. }) = self.table_mut().get_mut(id) {
-            leading.markers.remember(marker.producer.id, last, |producer| log.producers().state(producer).is_some());
+            leading
+                .last_markers
+                .remember(marker.producer.id, last, |producer| log.producers().state(producer).is_some());
         }
         Ok((Some(offsets.start), wait(offsets.end)))
     }

@@ -12,7 +12,8 @@ use slab::Slab;
 use super::Replicas;
 use super::subscriptions::WokenSubscriptions;
 
-/// A task or a subscription that a replica wakes when its offsets move or its role ends.
+/// A task, or a fetch session's subscription to a partition, that a replica wakes when the replica's offsets move or it
+/// stops leading or following.
 pub(crate) enum OffsetWaiter {
     Task(Rc<Notify>),
     Subscription(Rc<WokenSubscriptions>, Slot),
@@ -27,7 +28,7 @@ impl OffsetWaiter {
     }
 
     /// Whether both values stand for the same task or subscription.
-    pub(super) fn is(&self, other: &OffsetWaiter) -> bool {
+    pub(super) fn is_same_waiter(&self, other: &OffsetWaiter) -> bool {
         match (self, other) {
             (OffsetWaiter::Task(one), OffsetWaiter::Task(other)) => Rc::ptr_eq(one, other),
             (OffsetWaiter::Subscription(one, slot), OffsetWaiter::Subscription(other, same)) => {
@@ -40,9 +41,9 @@ impl OffsetWaiter {
 
 /// The waiters that are registered with leaders. A leader knows a waiter only by its ticket.
 #[derive(Default)]
-pub(super) struct Watches(RefCell<Slab<OffsetWaiter>>);
+pub(super) struct OffsetWaiters(RefCell<Slab<OffsetWaiter>>);
 
-impl Watches {
+impl OffsetWaiters {
     pub(super) fn insert(&self, waiter: OffsetWaiter) -> FetchTicket {
         FetchTicket(self.0.borrow_mut().insert(waiter) as u64)
     }
@@ -60,13 +61,13 @@ impl Watches {
 }
 
 /// A task's registration with a leader, which ends when this value is dropped.
-struct Watch<'a> {
+struct WatchGuard<'a> {
     replicas: &'a Replicas,
     partition: PartitionId,
     ticket: FetchTicket,
 }
 
-impl Drop for Watch<'_> {
+impl Drop for WatchGuard<'_> {
     fn drop(&mut self) {
         self.replicas.end_watch(self.partition, self.ticket);
     }
@@ -74,12 +75,17 @@ impl Drop for Watch<'_> {
 
 impl Replicas {
     /// Notifies `moved` whenever the offsets of a leader move or its role ends, for as long as `work` runs.
-    pub(crate) async fn watching<T>(&self, id: PartitionId, moved: Rc<Notify>, work: impl Future<Output = T>) -> T {
-        let ticket = self.watches.insert(OffsetWaiter::Task(moved));
+    pub(crate) async fn with_offset_watch<T>(
+        &self,
+        id: PartitionId,
+        moved: Rc<Notify>,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let ticket = self.offset_waiters.insert(OffsetWaiter::Task(moved));
         if let Some(leading) = self.table_mut().leading(id) {
             leading.leader.on_fetch_parked(ticket);
         }
-        let _watch = Watch { replicas: self, partition: id, ticket };
+        let _watch = WatchGuard { replicas: self, partition: id, ticket };
         work.await
     }
 
@@ -88,6 +94,6 @@ impl Replicas {
         if let Some(leading) = self.table_mut().leading(id) {
             leading.leader.on_fetch_left(ticket);
         }
-        self.watches.remove(ticket)
+        self.offset_waiters.remove(ticket)
     }
 }

@@ -168,7 +168,7 @@ impl StreamToFollower {
 
     /// Queues a partition's new high watermark or log start for the follower. The follower is told at once if a client
     /// may wait for that: a consumer that reads from the follower, or a client whose DeleteRecords has trimmed the log.
-    pub(crate) fn on_moved(&self, id: PartitionId, is_trimmed: bool) {
+    pub(crate) fn on_offsets_moved(&self, id: PartitionId, is_trimmed: bool) {
         let state = &mut *self.state.borrow_mut();
         let Some(progress) = state.open.get_mut(&id) else { return };
         if is_trimmed || progress.has_readers {
@@ -184,7 +184,7 @@ impl StreamToFollower {
 
     pub(crate) fn on_read_notice(&self, id: PartitionId, session: u32, notice: ReadNotice, now: Monotonic) {
         let state = &mut *self.state.borrow_mut();
-        let Some(progress) = state.at(id, session) else { return };
+        let Some(progress) = state.progress_in_session(id, session) else { return };
         match notice {
             ReadNotice::HasReaders => {
                 progress.has_readers = true;
@@ -229,7 +229,7 @@ impl StreamToFollower {
     /// Ends the partition's session, and tells the follower.
     pub(crate) fn close(&self, id: PartitionId) {
         let state = &mut *self.state.borrow_mut();
-        if let Some(progress) = state.forget(id) {
+        if let Some(progress) = state.remove_partition(id) {
             state.notices.push_back((id, Notice::Closed(progress.cursor.session)));
             self.wake_sender.notify();
         }
@@ -245,8 +245,8 @@ impl StreamToFollower {
     }
 
     /// Forgets a partition: its follower has left, or uses another stream.
-    pub(crate) fn forget(&self, id: PartitionId) {
-        self.state.borrow_mut().forget(id);
+    pub(crate) fn remove_partition(&self, id: PartitionId) {
+        self.state.borrow_mut().remove_partition(id);
         self.wake_sender.notify();
     }
 
@@ -254,7 +254,7 @@ impl StreamToFollower {
     /// on.
     pub(crate) fn on_answer(&self, id: PartitionId, begin: Option<Cursor>, session: u32, answer: SessionAnswer) {
         let state = &mut *self.state.borrow_mut();
-        state.forget(id);
+        state.remove_partition(id);
         state.notices.push_back((id, Notice::Answer(session, answer)));
         if let Some(cursor) = begin {
             if cursor.next_offset > 0 && self.version >= TELLS_PRODUCERS {
@@ -281,7 +281,7 @@ impl StreamToFollower {
     /// The follower has flushed the log up to `flushed_end_offset`; the leader's log ends at `log_end`.
     pub(crate) fn on_ack(&self, id: PartitionId, session: u32, flushed_end_offset: i64, log_end: i64) {
         let state = &mut *self.state.borrow_mut();
-        let Some(progress) = state.at(id, session) else { return };
+        let Some(progress) = state.progress_in_session(id, session) else { return };
         let is_behind = progress.cursor.next_offset < log_end;
         let bytes = progress.on_ack(flushed_end_offset);
         let was_full = state.in_flight_bytes >= self.window.stream_bytes;
@@ -298,14 +298,14 @@ impl StreamToFollower {
         let is_in_flight = |progress: &mut SendProgress| {
             progress.cursor.next_offset < end_offset || progress.sent.front().is_some_and(|(end, _)| *end <= end_offset)
         };
-        while self.state.borrow_mut().at(id, session).is_some_and(is_in_flight) {
+        while self.state.borrow_mut().progress_in_session(id, session).is_some_and(is_in_flight) {
             self.acked.notified().await;
         }
     }
 
     /// Is this the newest session of the partition on this stream?
     pub(crate) fn is_open(&self, id: PartitionId, session: u32) -> bool {
-        self.state.borrow_mut().at(id, session).is_some()
+        self.state.borrow_mut().progress_in_session(id, session).is_some()
     }
 
     pub(crate) fn open_partitions(&self) -> Vec<PartitionId> {
@@ -339,7 +339,7 @@ impl State {
     }
 
     /// Returns the partition's send state if `session` is its current session.
-    pub(crate) fn at(&mut self, id: PartitionId, session: u32) -> Option<&mut SendProgress> {
+    pub(crate) fn progress_in_session(&mut self, id: PartitionId, session: u32) -> Option<&mut SendProgress> {
         self.open.get_mut(&id).filter(|progress| progress.cursor.session == session)
     }
 
@@ -421,7 +421,7 @@ impl State {
         self.in_flight_bytes += bytes;
     }
 
-    fn forget(&mut self, id: PartitionId) -> Option<SendProgress> {
+    fn remove_partition(&mut self, id: PartitionId) -> Option<SendProgress> {
         let progress = self.open.remove(&id)?;
         self.in_flight_bytes -= progress.cursor.in_flight_bytes;
         Some(progress)
@@ -476,15 +476,15 @@ mod tests {
 
     #[test]
     fn offsets_wait_for_a_frame_unless_a_client_waits_for_them() {
-        assert_eq!(wait_after(|stream| stream.on_moved(ID, false)), Some(limits::REPLICA_QUIET));
-        assert_eq!(wait_after(|stream| stream.on_moved(ID, true)), Some(Duration::ZERO));
+        assert_eq!(wait_after(|stream| stream.on_offsets_moved(ID, false)), Some(limits::REPLICA_QUIET));
+        assert_eq!(wait_after(|stream| stream.on_offsets_moved(ID, true)), Some(Duration::ZERO));
         let with_new_reader = wait_after(|stream| {
-            stream.on_moved(ID, false);
+            stream.on_offsets_moved(ID, false);
             stream.on_read_notice(ID, 1, ReadNotice::HasReaders, Monotonic(0));
         });
         assert_eq!(with_new_reader, Some(Duration::ZERO));
         let after_a_frame = wait_after(|stream| {
-            stream.on_moved(ID, false);
+            stream.on_offsets_moved(ID, false);
             send(stream);
         });
         assert_eq!(after_a_frame, None);

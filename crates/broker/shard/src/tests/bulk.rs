@@ -13,7 +13,7 @@ use records::batch::{BatchBuilder, NewRecord};
 use storage::disk::SimDiskOptions;
 
 use super::rig::{Rig, id};
-use crate::replicas::WaitPurpose;
+use crate::replicas::ReplicationWaitPurpose;
 
 /// The topic that the rig produces to, and another.
 const LARGE: Id = Id { high: 1, low: 1 };
@@ -60,7 +60,7 @@ fn write(rig: &Rig, topic: Id, epoch: i32) -> Duration {
         (&rig.shard.replicas, rig.now_ns(), PartitionId { topic_id: topic.into(), partition: 0 });
     let batch = BatchBuilder::new(0).with(NewRecord::value(b"value")).build();
     let end = replicas.append_own(id, LeaderEpoch(epoch), &batch).unwrap().end;
-    rig.run(replicas.until_replicated(id, LeaderEpoch(epoch), end, WaitPurpose::AckSingleWrite)).unwrap();
+    rig.run(replicas.until_replicated(id, LeaderEpoch(epoch), end, ReplicationWaitPurpose::AckSingleWrite)).unwrap();
     Duration::from_nanos(rig.now_ns() - begun)
 }
 

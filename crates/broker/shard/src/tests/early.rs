@@ -16,13 +16,13 @@ fn produces_before_the_leadership_begins_are_appended_in_order() {
             continue;
         }
         let answers = [10, 20, 30].map(|value_bytes| rig.begin_produce(0, value_bytes));
-        early += rig.shard.replicas.produces.early_batches();
+        early += rig.shard.replicas.produces.count_awaiting_leadership();
         for (offset, answer) in (0..).zip(answers) {
             let outcomes = rig.run(answer).expect("it is answered");
             assert_eq!(outcomes[0].map(|acknowledged| acknowledged.base_offset), Ok(offset), "after {us} us");
         }
         rig.run(created).expect("it is not given up");
-        assert_eq!(rig.shard.replicas.produces.early_batches(), 0);
+        assert_eq!(rig.shard.replicas.produces.count_awaiting_leadership(), 0);
     }
     assert!(early > 0, "nothing came early");
 }

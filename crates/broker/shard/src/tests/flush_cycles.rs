@@ -12,7 +12,7 @@ use storage::disk::SimDiskOptions;
 
 use super::rig::{Rig, id};
 use crate::log_dir::FlushCycles;
-use crate::replicas::WaitPurpose;
+use crate::replicas::ReplicationWaitPurpose;
 
 const CYCLE_TIME: Duration = Duration::from_micros(300);
 const WAIT_MAX: Duration = Duration::from_micros(100);
@@ -67,16 +67,19 @@ fn the_next_flush_cycle_waits_only_briefly_for_missing_producers() {
 
 #[test]
 fn a_commit_does_not_wait_for_a_second_batch_of_its_transaction() {
-    let (flush_ns, write_ns) = (600_000..=600_000, 50_000..=50_000);
+    let flush_ns = 600_000..=600_000;
+    let write_ns = 50_000..=50_000;
     let rig = Rig::on_disk(1, SimDiskOptions { flush_ns, write_ns, ..SimDiskOptions::default() });
     rig.create_topic(1, 1, 1 << 20);
     let record = || BatchBuilder::new(0).with(NewRecord::value(b"value"));
     // The time that a coordinator's record takes from now.
     let commit = || {
-        let (replicas, begun) = (&rig.shard.replicas, rig.now_ns());
+        let replicas = &rig.shard.replicas;
+        let begun = rig.now_ns();
         let epoch = replicas.table().get(id(0)).expect("it is open").role.leader_epoch();
         let end = replicas.append_own(id(0), epoch, &record().build()).expect("it leads").end;
-        rig.run(replicas.until_replicated(id(0), epoch, end, WaitPurpose::AckSingleWrite)).expect("it is flushed");
+        rig.run(replicas.until_replicated(id(0), epoch, end, ReplicationWaitPurpose::AckSingleWrite))
+            .expect("it is flushed");
         Duration::from_nanos(rig.now_ns() - begun)
     };
     (0..100).for_each(|_| rig.produce(0, 10));

@@ -10,7 +10,8 @@ use super::job::{Failure, Job};
 use crate::replicas::TierStep;
 
 impl Job<'_> {
-    /// Whether the partition's current manifest was written by an ancestor.
+    /// Whether the partition's current manifest was written by the topic or cluster that this one was restored or
+    /// copied from.
     pub(super) fn has_foreign_manifest(&self) -> bool {
         self.tiering.cx.image().may_have_inherited(self.id.topic_id)
             && Name::of(&self.tier).is_some_and(|name| name.attempt.owner != self.owner())
@@ -26,7 +27,7 @@ impl Job<'_> {
     }
 
     pub(super) async fn inherit(&self) -> Result<(), Failure> {
-        let attempt = self.attempt().await?;
+        let attempt = self.begin_write_attempt().await?;
         if !self.has_written_topic() {
             return Ok(());
         }

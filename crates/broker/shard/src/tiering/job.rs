@@ -12,10 +12,10 @@ use metrics::PartitionMetrics;
 use model::{BrokerId, LeaderEpoch, PartitionId, TopicId, level};
 use storage::log::{ClosedSegment, Outline, ReadError};
 use tier::retain::{self, Limits};
-use tier::{Attempt, Folder, Owners, Remover, TierError};
+use tier::{Attempt, Folder, FolderOwners, Remover, TierError};
 
 use super::Tiering;
-use super::access::{Refusal, Writer};
+use super::access::{AccessRefusal, WriteRequest};
 use crate::remote::Remote;
 use crate::replicas::{LeaderTiering, Leading, LocalReplica, Role, TierStep};
 
@@ -38,23 +38,25 @@ pub(super) struct Job<'a> {
     /// Total and local retention; `None` after tiering was switched off.
     pub(super) limits: Option<(Limits, Limits)>,
     /// Whether closed segments are uploaded: false with `remote.log.copy.disable`.
-    uploads: bool,
-    /// The topic's config `remote.log.delete.inherited`.
+    is_upload_enabled: bool,
+    /// Whether this cluster may also remove objects written by the clusters that it descends from (the topic's config
+    /// `remote.log.delete.inherited`).
     pub(super) deletes_inherited: bool,
-    /// A replica's disk needs the space of the uploaded records below this offset.
+    /// The uploaded records below this offset should be deleted from the local disks, because a replica's disk is full.
     pub(super) evict_below: i64,
-    /// The tier as of the last sweep.
+    /// The partition's tier as it was when unused objects were last removed from the store.
     pub(super) swept: Option<Arc<Tier>>,
-    /// Whether a search of the folder for leftovers is under way.
+    /// Whether the partition's folder in the store is being listed, page by page, to find objects that nothing refers
+    /// to.
     is_listing: bool,
-    /// Whether this leader has seen its cluster among the topic's [`Owners`].
+    /// Whether the leader knows that this cluster is registered in the store as one of the topic's [`FolderOwners`].
     is_owner: bool,
     has_failed_at_gap: bool,
     /// The next mend examines the objects of this offset.
     pub(super) suspect: Option<i64>,
     /// Whether a flaw keeps the uploaded records on the disks.
     pub(super) is_held: bool,
-    /// The latest wall-clock time for which the deletion delay has passed.
+    /// The current wall-clock time minus the deletion delay: objects that have been unused since then may be removed.
     delayed_ms: i64,
     /// Whether this step has written records to the store.
     pub(super) has_uploaded: Cell<bool>,
@@ -74,12 +76,12 @@ pub(super) enum Failure {
     Outdated,
 }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Failure {
+impl From<AccessRefusal> for Failure {
+    fn from(refusal: AccessRefusal) -> Failure {
         match refusal {
-            Refusal::TooEarly => Failure::Outdated,
-            Refusal::Absent(broker) => Failure::Absent(broker),
-            Refusal::Tier(error) => Failure::Tier(error),
+            AccessRefusal::TooEarly => Failure::Outdated,
+            AccessRefusal::Absent(broker) => Failure::Absent(broker),
+            AccessRefusal::Tier(error) => Failure::Tier(error),
         }
     }
 }
@@ -112,7 +114,7 @@ impl<'a> Job<'a> {
             log_start_offset: offsets.log_start().0,
             last_stable_offset: replica.readable_end(Isolation::ReadCommitted),
             limits,
-            uploads: config.tiering.is_some_and(|it| it.copies),
+            is_upload_enabled: config.tiering.is_some_and(|it| it.copies),
             deletes_inherited: config.deletes_inherited,
             evict_below: state.evict_below,
             swept: state.swept.clone(),
@@ -128,7 +130,8 @@ impl<'a> Job<'a> {
         })
     }
 
-    /// Lends what the leader remembers between steps. Fails once the job's leader epoch has ended.
+    /// Calls `with` on the tiering state that the partition's leader keeps between steps. Fails once the job's leader
+    /// epoch has ended.
     pub(super) fn state<T>(&self, with: impl FnOnce(&mut LeaderTiering) -> T) -> Result<T, Failure> {
         let mut leader =
             self.tiering.replicas.leader_tiering(self.id, Some(self.leader_epoch)).ok_or(Failure::Outdated)?;
@@ -137,7 +140,7 @@ impl<'a> Job<'a> {
 
     /// The closed segments that are yet to be uploaded.
     pub(super) fn backlog(&self) -> impl Iterator<Item = &ClosedSegment> {
-        self.log.closed.iter().filter(|segment| self.uploads && segment.offsets.end > self.tier.end_offset)
+        self.log.closed.iter().filter(|segment| self.is_upload_enabled && segment.offsets.end > self.tier.end_offset)
     }
 
     /// The segments of the backlog that can be uploaded now, because they end below all open transactions.
@@ -220,8 +223,8 @@ impl<'a> Job<'a> {
         if let Err(Failure::Tier(TierError::Shared(_) | TierError::Twin(_))) = outcome {
             self.pause(step, self.tiering.intervals(INTERVALS_AFTER_REFUSED_SWEEP));
         }
-        // A failed step's objects stay in the store for the deletion delay. So from the second failure in a row, the step
-        // pauses, each time twice as long.
+        // Pause a step that has uploaded records and then failed twice or more in a row, twice as long each time. Each
+        // such failure leaves objects in the store, which cannot be removed until the deletion delay has passed.
         if self.has_uploaded.get() {
             let wasted = self.state(|it| {
                 it.wasted_uploads = if outcome.is_ok() { 0 } else { it.wasted_uploads + 1 };
@@ -235,7 +238,7 @@ impl<'a> Job<'a> {
     }
 
     async fn execute(&self, step: TierStep) -> Result<(), Failure> {
-        self.tiering.access.may_use().await?;
+        self.tiering.access.require_cluster_store().await?;
         match step {
             TierStep::CloseGap => Box::pin(self.close_gap()).await,
             TierStep::Mend => Box::pin(self.mend()).await,
@@ -259,40 +262,44 @@ impl<'a> Job<'a> {
     }
 
     pub(super) fn folder(&self) -> Result<Folder, TierError> {
-        self.remote.folder_in(self.topic_folder, self.id.partition)
+        self.remote.partition_folder(self.topic_folder, self.id.partition)
     }
 
     pub(super) fn owner(&self) -> u64 {
         tier::owner(&self.tiering.cx.image(), self.id.topic_id)
     }
 
-    pub(super) async fn owners(&self) -> Result<Owners, Failure> {
-        let owners = self.tiering.access.enter_owners(self.id.topic_id, self.topic_folder).await?;
-        self.on_entered().map(|()| owners)
+    pub(super) async fn owners(&self) -> Result<FolderOwners, Failure> {
+        let owners = self.tiering.access.register_as_folder_owner(self.id.topic_id, self.topic_folder).await?;
+        self.on_registered_as_owner().map(|()| owners)
     }
 
-    /// Asks for the right to write. The attempt names all objects that the step writes.
-    pub(super) async fn attempt(&self) -> Result<Attempt, Failure> {
-        let writer = Writer {
+    /// Checks that this leader may write to the store, and returns the [`Attempt`] from which the step makes the names
+    /// of its new objects.
+    pub(super) async fn begin_write_attempt(&self) -> Result<Attempt, Failure> {
+        let writer = WriteRequest {
             id: self.id,
             topic_folder: self.topic_folder,
             tier: &self.tier,
-            has_entered: self.state(|it| it.is_owner)?,
-            awaits_replicas: !self.has_failed(TierStep::Upload),
+            is_registered_owner: self.state(|it| it.is_owner)?,
+            waits_for_absent_replicas: !self.has_failed(TierStep::Upload),
         };
-        let attempt = self.tiering.access.may_write(writer).await?;
-        self.on_entered().map(|()| attempt)
+        let attempt = self.tiering.access.permit_write(writer).await?;
+        self.on_registered_as_owner().map(|()| attempt)
     }
 
-    /// Asks for the right to remove the partition's unused objects.
-    pub(super) async fn remover(&self) -> Result<Remover<'a>, Failure> {
+    /// Checks that this leader may remove objects from the store now, and returns the [`Remover`] that decides about
+    /// each one.
+    pub(super) async fn permit_removal(&self) -> Result<Remover<'a>, Failure> {
         let deletes_inherited = self.deletes_inherited || self.tiering.cx.config.injected.inherit_adoption;
-        let remover = self.tiering.access.may_remove(self.id.topic_id, self.topic_folder, deletes_inherited).await?;
-        self.on_entered().map(|()| remover)
+        let remover =
+            self.tiering.access.permit_removal(self.id.topic_id, self.topic_folder, deletes_inherited).await?;
+        self.on_registered_as_owner().map(|()| remover)
     }
 
-    /// Remembers for later steps that this cluster is among the topic's owners.
-    fn on_entered(&self) -> Result<(), Failure> {
+    /// Notes that this cluster is registered in the store as a writer of the topic's folder ([`FolderOwners`]), so that
+    /// later writes need not check that again.
+    fn on_registered_as_owner(&self) -> Result<(), Failure> {
         self.state(|it| it.is_owner = true)
     }
 
@@ -303,6 +310,6 @@ impl<'a> Job<'a> {
 
     /// Counts the records that retention has deleted below `start_offset`, for the next summary in the broker's log.
     pub(super) fn log_deleted(&self, start_offset: i64) {
-        self.tiering.logs.count_expired(self.id, start_offset - self.tier.start_offset);
+        self.tiering.logs.count_expired_in_tier(self.id, start_offset - self.tier.start_offset);
     }
 }

@@ -46,7 +46,7 @@ impl Job<'_> {
     async fn mend_lists(&self, mut manifest: List, relisted: &Offsets) -> Result<(), Failure> {
         let mut holes = Offsets::from_bounds(&[manifest.start_offset, self.tier.end_offset]);
         manifest.entries.iter().for_each(|entry| holes.remove(entry.offsets()));
-        let attempt = self.attempt().await?;
+        let attempt = self.begin_write_attempt().await?;
         for hole in holes.iter() {
             let at = manifest.entries.partition_point(|entry| entry.end_offset <= hole.start);
             let placeholders = self.placeholders(attempt, hole, manifest.entries.split_at(at));
@@ -116,7 +116,7 @@ impl Job<'_> {
             if offsets.end > self.last_stable_offset {
                 return Err(Failure::Outdated);
             }
-            let attempt = self.attempt().await?;
+            let attempt = self.begin_write_attempt().await?;
             let earlier = &manifest.entries[..index];
             let block_at = async |offset| self.best_block(&upload, (&places, &flawed), offset).await;
             let written =

@@ -11,8 +11,9 @@ use metadata::image::Image;
 
 use super::Tiering;
 
-/// Task intervals until the object is written again, because an operator may mount another directory meanwhile.
-const INTERVALS_BETWEEN_WRITES: u32 = 12;
+/// Task intervals after which this broker writes its presence object to the store again. Writing it once is not enough,
+/// because an operator may mount another directory at the store's path.
+const INTERVALS_BETWEEN_PRESENCE_WRITES: u32 = 12;
 
 /// The folder that has an object for each broker that has written to the store.
 pub(super) fn folder(image: &Image) -> String {
@@ -20,7 +21,8 @@ pub(super) fn folder(image: &Image) -> String {
 }
 
 impl Tiering {
-    /// Writes this broker's object whenever one of the shard's replicas awaits its first upload.
+    /// Writes an empty object with this broker's id to the store whenever a replica on this shard awaits its
+    /// partition's first upload. By that object, the leader sees that this broker reaches the same store.
     pub(super) async fn announce(self: Rc<Self>) {
         let Some(store) = &self.cx.store else { return };
         loop {
@@ -28,7 +30,7 @@ impl Tiering {
             if self.replicas.awaits_first_upload() {
                 let key = format!("{}/{}", folder(&self.cx.image()), self.cx.me.0);
                 match store.put(&key, Vec::new()).await {
-                    Ok(()) => self.cx.rt.sleep(self.intervals(INTERVALS_BETWEEN_WRITES)).await,
+                    Ok(()) => self.cx.rt.sleep(self.intervals(INTERVALS_BETWEEN_PRESENCE_WRITES)).await,
                     Err(error) => self.replicas.remote.warn(format_args!("cannot write to the store: {error}")),
                 }
             }

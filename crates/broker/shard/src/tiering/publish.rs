@@ -15,7 +15,7 @@ impl Job<'_> {
         let (limits, _) = self.limits.ok_or(Failure::Outdated)?;
         let mut manifest = folder.manifest_of(&self.tier).await?;
         folder.expire(&mut manifest, limits, self.log.bytes_from(self.tier.end_offset)).await?;
-        self.publish(TierStep::Expire, self.attempt().await?, manifest).await
+        self.publish(TierStep::Expire, self.begin_write_attempt().await?, manifest).await
     }
 
     pub(super) async fn publish(&self, step: TierStep, attempt: Attempt, mut manifest: List) -> Result<(), Failure> {

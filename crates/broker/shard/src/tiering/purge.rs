@@ -8,20 +8,21 @@ use metadata::request::ForgetTier;
 use tier::{Folder, ListCache, TierError};
 
 use super::Tiering;
-use super::access::Refusal;
-use super::leftovers::{self, Leftovers};
+use super::access::AccessRefusal;
+use super::leftovers::{self, PurgeLeftovers};
 
-enum Removal {
+enum RemovalOutcome {
     Complete,
     KeptInherited,
-    /// The topic may have been restored meanwhile, or the store is not confirmed.
+    /// The removal has not finished, because the topic may have been restored meanwhile, or the store is not known to
+    /// be the cluster's.
     Interrupted,
 }
 
 impl Tiering {
     /// Removes the objects of each purged topic whose deletion delay is over. One failure does not hold up the others.
-    pub(super) async fn purge_all(&self, leftovers: &mut Leftovers) -> Result<(), TierError> {
-        let mut outcome = self.review_leftovers(leftovers).await;
+    pub(super) async fn purge_all(&self, leftovers: &mut PurgeLeftovers) -> Result<(), TierError> {
+        let mut outcome = self.forget_stale_leftovers(leftovers).await;
         let is_due = |it: &&PurgedTier| it.at_ms <= self.delayed_ms() && !leftovers.has(it.topic_id);
         let due = Vec::from_iter(self.cx.image().purged_tiers().filter(is_due).cloned());
         for purged in due.into_iter().filter(|_| self.is_keeper()) {
@@ -31,14 +32,14 @@ impl Tiering {
         outcome
     }
 
-    async fn purge(&self, purged: &PurgedTier, leftovers: &mut Leftovers) -> Result<(), TierError> {
+    async fn purge(&self, purged: &PurgedTier, leftovers: &mut PurgeLeftovers) -> Result<(), TierError> {
         let topic_id = purged.topic_id;
         match self.remove_objects(purged).await {
-            Ok(Removal::Complete) => {}
-            Ok(Removal::KeptInherited) => {
+            Ok(RemovalOutcome::Complete) => {}
+            Ok(RemovalOutcome::KeptInherited) => {
                 tracing::warn!(
                     "objects of a deleted topic stay in the store, because an earlier cluster has written them. {}",
-                    leftovers::remedy(purged.folder)
+                    leftovers::advice_for_operator(purged.folder)
                 );
                 leftovers.add(topic_id, purged.folder, self.cx.rt.now());
                 return Ok(());
@@ -53,26 +54,27 @@ impl Tiering {
         Ok(())
     }
 
-    async fn remove_objects(&self, purged: &PurgedTier) -> Result<Removal, TierError> {
+    async fn remove_objects(&self, purged: &PurgedTier) -> Result<RemovalOutcome, TierError> {
         let cx = &self.cx;
         let store = self.replicas.remote.store()?;
-        let is_purged = async || cx.await_current().await && cx.image().purged_tier(purged.topic_id).is_some();
-        let remover = match self.access.may_remove(purged.topic_id, purged.folder, purged.deletes_inherited).await {
+        let is_purged = async || cx.await_current_metadata().await && cx.image().purged_tier(purged.topic_id).is_some();
+        let remover = match self.access.permit_removal(purged.topic_id, purged.folder, purged.deletes_inherited).await {
             Ok(remover) => remover,
-            Err(Refusal::Tier(error)) => return Err(error),
-            Err(Refusal::TooEarly | Refusal::Absent(_)) => return Ok(Removal::Interrupted),
+            Err(AccessRefusal::Tier(error)) => return Err(error),
+            Err(AccessRefusal::TooEarly | AccessRefusal::Absent(_)) => return Ok(RemovalOutcome::Interrupted),
         };
         for partition in (0..purged.partitions).filter(|_| !cx.config.injected.forget_purged_tier) {
             let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
             if !folder.purge(&remover, &is_purged).await? {
-                return Ok(Removal::Interrupted);
+                return Ok(RemovalOutcome::Interrupted);
             }
         }
-        // The next purge needs the owners, to tell again which objects are inherited.
-        if remover.has_kept_inherited() {
-            return Ok(Removal::KeptInherited);
+        // If an earlier cluster's objects remain, keep the record of which clusters have written the folder. The next
+        // purge needs it to recognise those objects again.
+        if remover.has_spared_ancestor_objects() {
+            return Ok(RemovalOutcome::KeptInherited);
         }
         remover.forget_owners(store, purged.folder).await?;
-        Ok(Removal::Complete)
+        Ok(RemovalOutcome::Complete)
     }
 }

@@ -67,8 +67,8 @@ impl Tiering {
         let image = self.cx.image();
         let now = self.cx.rt.now();
         let period = Duration::from_millis(self.delay_ms().unsigned_abs());
-        passes.retain(|id, _| self.replicas.serving(*id).is_some_and(|replica| replica.served_tier().is_some()));
-        for (id, tier) in self.replicas.served_tiers() {
+        passes.retain(|id, _| self.replicas.serving(*id).is_some_and(|replica| replica.tier_if_leading().is_some()));
+        for (id, tier) in self.replicas.led_tiers() {
             let start = tier.start_offset;
             let end = tier.end_offset;
             let pass = passes.entry(id).or_insert_with(|| {
@@ -89,8 +89,8 @@ impl Tiering {
     /// Makes the next check of a pass. Returns the bytes that it has read; `None` if the store cannot be used now.
     async fn advance(&self, id: PartitionId, pass: &mut Pass, depth: Depth) -> Option<usize> {
         let remote = &self.replicas.remote;
-        self.access.may_use().await.ok()?;
-        let tier = self.replicas.serving(id)?.served_tier()?.clone();
+        self.access.require_cluster_store().await.ok()?;
+        let tier = self.replicas.serving(id)?.tier_if_leading()?.clone();
         let metrics = self.replicas.metrics_of(id)?;
         pass.left.retain_mut(|left| {
             *left = left.start.max(tier.start_offset)..left.end.min(tier.end_offset);

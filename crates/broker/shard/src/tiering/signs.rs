@@ -15,31 +15,41 @@ use super::Tiering;
 /// shorten the delay there.
 const BETWEEN_SIGNS_MAX: Duration = Duration::from_secs(60);
 
-pub(super) struct SignSchedule {
-    pub(super) signed_at: Monotonic,
-    /// The raft term in which this broker last checked that the metadata still remembers the cluster's signs.
+pub(super) struct SignOfLifeSchedule {
+    pub(super) last_regular_sign_at: Monotonic,
+    /// The raft term in which this broker last checked whether a sign of life must be replaced early, because the
+    /// metadata will soon forget the term that the sign is named after.
     pub(super) checked_term_id: Option<u64>,
 }
 
 impl Tiering {
-    /// Leaves a sign if one is due, or if the metadata will soon forget the term of an earlier one.
-    pub(super) async fn keep_signed(&self, schedule: &mut SignSchedule) -> Result<(), TierError> {
+    /// Writes a sign of life to the store, by which a clone of this cluster can detect the cluster. Does so if the
+    /// regular sign is due, or if the metadata will soon forget the raft term that an earlier sign is named after.
+    pub(super) async fn renew_sign_of_life(&self, schedule: &mut SignOfLifeSchedule) -> Result<(), TierError> {
         let between = Duration::from_millis(self.delay_ms().unsigned_abs() / 2).min(BETWEEN_SIGNS_MAX);
         let now = self.cx.rt.now();
-        let is_due = now.since(schedule.signed_at) >= between;
+        let is_due = now.since(schedule.last_regular_sign_at) >= between;
         let term_id = self.cx.image().history().latest_term_id();
         if (is_due || term_id != schedule.checked_term_id)
             && self.is_keeper()
             && self.cx.image().tiers().any(|(_, tier)| tier.stored.is_some())
         {
             schedule.checked_term_id = term_id;
-            // A broker in a loop of crashes begins many terms, and never runs until a sign is due.
-            if is_due || self.access.read_signs().await.is_ok_and(|signs| signs.is_any_fading(&self.cx.image())) {
+            // Also sign before it is due if an old sign's raft term is about to be forgotten. That happens to a broker
+            // that keeps crashing: each restart begins a term, but no run lasts until the regular sign.
+            if is_due
+                || self
+                    .access
+                    .read_signs_of_life()
+                    .await
+                    .is_ok_and(|signs| signs.is_any_nearly_forgotten(&self.cx.image()))
+            {
                 Box::pin(self.sign()).await?;
             }
-            // An early attempt must not postpone the regular sign, for which a copy waits only so long.
+            // Only a regular sign restarts the interval. If early checks did, they could delay the next sign beyond the
+            // time for which a clone of this cluster waits before it removes objects.
             if is_due {
-                schedule.signed_at = now;
+                schedule.last_regular_sign_at = now;
             }
         }
         Ok(())
@@ -53,10 +63,11 @@ impl Tiering {
         if cx.image().store().is_some() && !identity::is_marked(store, &cx.image()).await? {
             return Ok(());
         }
-        let signs = self.access.read_signs().await?;
-        // An empty commit is a change of the metadata that no clone has made. The sign is named after it.
+        let signs = self.access.read_signs_of_life().await?;
+        // Commit an empty change to the metadata, and name the sign of life after it. No clone of this cluster has made
+        // that change, so a clone can tell that the sign is not its own.
         cx.ask_controller(CommitTiers { broker: cx.me, epoch, commits: Vec::new() }).await;
-        if !cx.await_current().await {
+        if !cx.await_current_metadata().await {
             return Ok(());
         }
         signs.check(&cx.image()).unwrap_or_else(|twin| tracing::warn!("tiered storage: {twin}"));

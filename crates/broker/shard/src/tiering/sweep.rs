@@ -19,10 +19,12 @@ const INTERVALS_BETWEEN_PAGES: u32 = 60;
 impl Job<'_> {
     pub(super) async fn sweep(&self) -> Result<(), Failure> {
         let is_long = self.with_sweep(&self.tier, async |sweep| {
-            // The manifest may lack its head: earlier builds wrote none, and the store may have lost it.
+            // Write the manifest's head (an empty object that is named after it) again, because the head may be
+            // missing: earlier builds wrote none, and the store may have lost it.
             if let Some(name) = Name::of(&self.tier).filter(|it| it.attempt.owner == self.owner() && self.is_current())
             {
-                // A failure is ignored, because a full store takes no write until the sweep has removed something.
+                // Go on even if the write fails: a full store refuses all writes until this sweep has removed
+                // something.
                 _ = sweep.folder.write_head(name).await;
             }
             let (names, more) = sweep.folder.names(None).await?;
@@ -68,7 +70,7 @@ impl Job<'_> {
         work: impl AsyncFnOnce(&Sweep<'_>) -> Result<T, TierError>,
     ) -> Result<T, Failure> {
         let cx = &self.tiering.cx;
-        let remover = &self.remover().await?;
+        let remover = &self.permit_removal().await?;
         let seen = |tier: &Tier| Tier {
             stored: tier.stored.clone().filter(|_| !cx.config.injected.sweep_referenced),
             ..tier.clone()
@@ -81,7 +83,7 @@ impl Job<'_> {
         };
         let folder = &self.remote.fresh_folder(self.id)?;
         let outcome = work(&Sweep { folder, remover, ripe: &seen(ripe), current: &current }).await;
-        if remover.has_kept_inherited() {
+        if remover.has_spared_ancestor_objects() {
             self.metrics.tier.keeps_inherited.set(1);
         }
         Ok(outcome?)

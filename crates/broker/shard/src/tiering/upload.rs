@@ -32,7 +32,7 @@ impl Job<'_> {
             return self.commit(|tier, _| Some(tier.clone())).await;
         }
         let mut manifest = self.folder()?.manifest_of(&self.tier).await?;
-        let attempt = self.attempt().await?;
+        let attempt = self.begin_write_attempt().await?;
         let mut bytes = 0;
         for segment in self.ready().take(STEP_UPLOADS_MAX) {
             // Replicas roll at different offsets, so an earlier leader may have uploaded the segment's beginning.

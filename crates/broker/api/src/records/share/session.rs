@@ -213,7 +213,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        if !self.broker.shard.dismisses_clients() {
+        if !self.broker.shard.is_disconnecting_clients() {
             drop(self.release());
         }
         self.broker.security.share_sessions.fetch_sub(1, Relaxed);

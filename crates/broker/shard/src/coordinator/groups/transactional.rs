@@ -17,9 +17,12 @@ impl GroupCoordinators {
         CommitInTransaction { commit, transaction, producer }: CommitInTransaction,
         calls: &Rc<Calls>,
     ) -> Result<Result<Response, Error>, ProduceError> {
-        let (partition, until) = (commit.partition, self.cx.rt.now().after(limits::ENLISTING_MIN));
+        let partition = commit.partition;
+        let until = self.cx.rt.now().after(limits::ENLISTING_MIN);
         let mut confirmed = None;
-        while let Some(guard) = self.replicas.guard(partition, producer)?.filter(|guard| confirmed != Some(*guard)) {
+        while let Some(guard) =
+            self.replicas.enlist_guard(partition, producer)?.filter(|guard| confirmed != Some(*guard))
+        {
             calls.enlist((&transaction, producer), vec![partition], guard.coordinator_epoch, until).await?;
             confirmed = Some(guard);
         }
@@ -51,6 +54,6 @@ impl GroupCoordinators {
     /// taken the transaction's batches.
     async fn skip_marker(&self, call: &WriteMarker) -> Result<(), ProduceError> {
         let is_importing = || self.cx.view.topic_config(call.partition.topic_id).is_some_and(|it| it.is_importing);
-        if self.cx.await_current().await && is_importing() { Ok(()) } else { Err(ProduceError::Importing) }
+        if self.cx.await_current_metadata().await && is_importing() { Ok(()) } else { Err(ProduceError::Importing) }
     }
 }

@@ -14,32 +14,36 @@ use model::PartitionId;
 use storage::log::Unwritten;
 
 /// The most rounds of housekeeping that a quiet log waits before it writes back. They take a minute.
-const ROUNDS_MAX: usize = 30;
+const POSTPONED_ROUNDS_MAX: usize = 30;
 /// The most quiet logs in a directory, over all shards, that may postpone their write-back. A slow drive writes that
 /// many back in under two seconds.
-const WAITING_LOGS_MAX: usize = 4096;
-/// The records that wait for a write-back may take the size of a journal file divided by this number. Their buffers,
-/// which may be half empty, then stay within the journal's memory.
-const JOURNAL_FILE_DIVISOR: u64 = 4;
+const POSTPONED_LOGS_MAX: usize = 4096;
+/// The records whose write-back is postponed may take at most the size of a journal file divided by this number. That
+/// keeps them within the journal's memory budget, even if their buffers are half empty.
+const FILE_BYTES_PER_POSTPONED_BYTE: u64 = 4;
 
-/// How many quiet logs of one journal may postpone their write-back, and with how many bytes in all.
+/// How many logs without recent writes may still postpone writing their records from the journal to their own files,
+/// and how many bytes those records may take in all.
 #[derive(Clone, Copy)]
-pub(crate) struct QuietAllowance {
-    logs: usize,
-    bytes: usize,
+pub(crate) struct PostponementAllowance {
+    logs_left: usize,
+    bytes_left: usize,
 }
 
-impl QuietAllowance {
-    pub(crate) fn new(file_bytes: u64, shards: usize) -> QuietAllowance {
-        QuietAllowance { logs: WAITING_LOGS_MAX / shards, bytes: (file_bytes / JOURNAL_FILE_DIVISOR) as usize }
+impl PostponementAllowance {
+    pub(crate) fn new(file_bytes: u64, shards: usize) -> PostponementAllowance {
+        PostponementAllowance {
+            logs_left: POSTPONED_LOGS_MAX / shards,
+            bytes_left: (file_bytes / FILE_BYTES_PER_POSTPONED_BYTE) as usize,
+        }
     }
 
     /// Subtracts one log with this many bytes, if there is room for it. Returns whether there was.
-    fn take(&mut self, bytes: usize) -> bool {
-        let has_room = self.logs > 0 && self.bytes >= bytes;
+    fn try_postpone_log(&mut self, bytes: usize) -> bool {
+        let has_room = self.logs_left > 0 && self.bytes_left >= bytes;
         if has_room {
-            self.logs -= 1;
-            self.bytes -= bytes;
+            self.logs_left -= 1;
+            self.bytes_left -= bytes;
         }
         has_room
     }
@@ -49,7 +53,7 @@ impl QuietAllowance {
 pub(super) struct QuietLog {
     pub(super) id: PartitionId,
     /// For how many rounds of housekeeping the log's own file has lacked records.
-    pub(super) rounds: usize,
+    pub(super) rounds_unwritten: usize,
     pub(super) unwritten: Unwritten,
 }
 
@@ -57,20 +61,23 @@ pub(super) struct QuietLog {
 #[derive(Default)]
 pub(super) struct QuietLogs {
     pub(super) due: VecDeque<PartitionId>,
-    pub(super) waiting: VecDeque<PartitionId>,
+    pub(super) postponed: VecDeque<PartitionId>,
 }
 
 impl QuietLogs {
     /// Decides which logs write back in this round. Logs that hold up other work come first.
-    pub(super) fn divide(mut logs: Vec<QuietLog>, mut allowance: QuietAllowance) -> QuietLogs {
-        logs.sort_by_key(|log| std::cmp::Reverse(log.rounds));
-        let due_min = logs.len().div_ceil(ROUNDS_MAX);
+    pub(super) fn choose_write_backs(mut logs: Vec<QuietLog>, mut allowance: PostponementAllowance) -> QuietLogs {
+        logs.sort_by_key(|log| std::cmp::Reverse(log.rounds_unwritten));
+        let due_min = logs.len().div_ceil(POSTPONED_ROUNDS_MAX);
         let mut quiet = QuietLogs::default();
-        for (rank, QuietLog { id, rounds, unwritten }) in logs.into_iter().enumerate() {
+        for (rank, QuietLog { id, rounds_unwritten, unwritten }) in logs.into_iter().enumerate() {
             if unwritten.is_awaited || unwritten.is_pressing {
                 quiet.due.push_front(id);
-            } else if rank >= due_min && rounds < ROUNDS_MAX && allowance.take(unwritten.bytes) {
-                quiet.waiting.push_back(id);
+            } else if rank >= due_min
+                && rounds_unwritten < POSTPONED_ROUNDS_MAX
+                && allowance.try_postpone_log(unwritten.bytes)
+            {
+                quiet.postponed.push_back(id);
             } else {
                 quiet.due.push_back(id);
             }

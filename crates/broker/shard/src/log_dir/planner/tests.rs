@@ -97,7 +97,7 @@ fn small_logs_write_back_when_they_are_asked_or_hold_up_the_journal() {
     state.on_entry(4 << 10);
     assert_eq!(write_back(&mut state, &[8; 4], Some(2)), [2]);
     assert_eq!(write_back(&mut state, &[8; 4], None), [0; 0]);
-    state.ask(id(1, 3));
+    state.request(id(1, 3));
     assert_eq!(write_back(&mut state, &[8; 4], None), [3]);
 }
 
@@ -106,13 +106,13 @@ fn quiet_logs_wait_within_their_allowance_unless_they_are_needed() {
     let due = |allowance, pressing| {
         let log = |number| quiet::QuietLog {
             id: id(1, number),
-            rounds: 10 - number as usize,
+            rounds_unwritten: 10 - number as usize,
             unwritten: Unwritten { bytes: 64 << 10, is_pressing: pressing == Some(number), ..Unwritten::default() },
         };
-        numbers(quiet::QuietLogs::divide((0..7).map(log).collect(), allowance).due.into())
+        numbers(quiet::QuietLogs::choose_write_backs((0..7).map(log).collect(), allowance).due.into())
     };
-    assert_eq!(due(QuietAllowance::new(32 << 20, 1), None), [0]);
-    assert_eq!(due(QuietAllowance::new(32 << 20, 1), Some(3)), [3, 0]);
-    assert_eq!(due(QuietAllowance::new(1 << 20, 1), None), [0, 5, 6]);
-    assert_eq!(due(QuietAllowance::new(32 << 20, 1024), None), [0, 5, 6]);
+    assert_eq!(due(PostponementAllowance::new(32 << 20, 1), None), [0]);
+    assert_eq!(due(PostponementAllowance::new(32 << 20, 1), Some(3)), [3, 0]);
+    assert_eq!(due(PostponementAllowance::new(1 << 20, 1), None), [0, 5, 6]);
+    assert_eq!(due(PostponementAllowance::new(32 << 20, 1024), None), [0, 5, 6]);
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use model::{Monotonic, PartitionId};
 use storage::log::Unwritten;
 
-use super::quiet::{QuietAllowance, QuietLog, QuietLogs};
+use super::quiet::{PostponementAllowance, QuietLog, QuietLogs};
 
 /// A write-back is due when the log's own file lacks this much. Each one costs a commit of the file system's journal,
 /// and delays the next flush by the time that its bytes take.
@@ -21,25 +21,25 @@ const DUE_BYTES: usize = 1 << 20;
 /// Each byte of the journal lets logs write back this many.
 const CREDIT_PER_BYTE: isize = 4;
 /// The credit of a group that was asked for, which must not depend on further entries.
-const ASKED_CREDIT_BYTES: isize = 256 << 10;
+const REQUESTED_CREDIT_BYTES: isize = 256 << 10;
 /// The flush of each log of a group takes a thread of the kernel.
 const GROUP_LOGS_MAX: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct WriteBacks {
     /// When the group in flight was planned.
-    pub(crate) begun: Option<Monotonic>,
+    pub(crate) in_flight_since: Option<Monotonic>,
     credit_bytes: isize,
     /// The logs whose own files may lack records of the journal, each with the round of housekeeping in which that
     /// began.
-    lacking_since: BTreeMap<PartitionId, usize>,
+    unwritten_since_round: BTreeMap<PartitionId, usize>,
     /// The logs that must write back before the journal can reuse or clear its files, as of the last search.
     holding_up_journal: VecDeque<PartitionId>,
     /// The logs whose write-back a task waits for.
-    asked: BTreeSet<PartitionId>,
-    are_all_asked: bool,
-    quiet: QuietLogs,
-    round: usize,
+    requested_logs: BTreeSet<PartitionId>,
+    are_all_requested: bool,
+    quiet_logs: QuietLogs,
+    housekeeping_round: usize,
     /// The number that the journal's next entry had in the previous round of housekeeping.
     next_entry_at_last_round: u64,
 }
@@ -51,48 +51,50 @@ impl WriteBacks {
 
     /// Notes that the journal has records that the log's own files lack.
     pub(crate) fn on_owed(&mut self, id: PartitionId) {
-        self.lacking_since.insert(id, self.round);
+        self.unwritten_since_round.insert(id, self.housekeeping_round);
     }
 
-    pub(crate) fn ask(&mut self, id: PartitionId) {
-        self.asked.insert(id);
+    pub(crate) fn request(&mut self, id: PartitionId) {
+        self.requested_logs.insert(id);
     }
 
-    /// Makes all logs due, until none lacks records.
-    pub(crate) fn ask_all(&mut self) {
-        self.are_all_asked = true;
+    /// Makes all logs due for a write-back, until every log has all its records in its own files.
+    pub(crate) fn request_all(&mut self) {
+        self.are_all_requested = true;
     }
 
-    /// Ends [`WriteBacks::ask_all`]. Once the journal takes entries again, some log may always lack records.
-    pub(crate) fn stop_asking_all(&mut self) {
-        self.are_all_asked = false;
+    /// Cancels [`WriteBacks::request_all`]. That request might never end by itself once the journal takes new entries,
+    /// because some log would always have records only in the journal.
+    pub(crate) fn stop_requesting_all(&mut self) {
+        self.are_all_requested = false;
     }
 
-    /// Makes all quiet logs due for a write-back. Returns whether any of them has yet to begin its write-back.
-    pub(crate) fn ask_quiet(&mut self) -> bool {
-        self.quiet.due.append(&mut self.quiet.waiting);
-        !self.quiet.due.is_empty()
+    /// Makes all quiet logs (those without recent writes) due for a write-back. Returns whether any of them has yet to
+    /// begin its write-back.
+    pub(crate) fn request_quiet_logs(&mut self) -> bool {
+        self.quiet_logs.due.append(&mut self.quiet_logs.postponed);
+        !self.quiet_logs.due.is_empty()
     }
 
     /// Chooses which of the logs that have added nothing to the journal since the last call write back now.
     /// `next_number` is that of the journal's next entry.
-    pub(crate) fn on_round(
+    pub(crate) fn on_housekeeping_round(
         &mut self,
         next_number: u64,
-        allowance: QuietAllowance,
+        allowance: PostponementAllowance,
         unwritten: impl Fn(PartitionId) -> Unwritten,
     ) {
         let next_entry_at_last_round = std::mem::replace(&mut self.next_entry_at_last_round, next_number);
-        self.round += 1;
+        self.housekeeping_round += 1;
         let mut logs = Vec::new();
-        self.lacking_since.retain(|&id, since| {
+        self.unwritten_since_round.retain(|&id, since| {
             let unwritten = unwritten(id);
             if unwritten.newest_entry.is_some_and(|number| number < next_entry_at_last_round) {
-                logs.push(QuietLog { id, rounds: self.round - *since, unwritten });
+                logs.push(QuietLog { id, rounds_unwritten: self.housekeeping_round - *since, unwritten });
             }
             unwritten.newest_entry.is_some()
         });
-        self.quiet = QuietLogs::divide(logs, allowance);
+        self.quiet_logs = QuietLogs::choose_write_backs(logs, allowance);
     }
 
     /// The logs of the next group; none while one is in flight. Logs are due if they have enough to write, which is checked
@@ -105,20 +107,22 @@ impl WriteBacks {
         is_awaited: bool,
         unwritten: impl Fn(PartitionId) -> Unwritten,
     ) -> Vec<PartitionId> {
-        if self.are_all_asked || !self.asked.is_empty() || !self.quiet.due.is_empty() {
-            self.credit_bytes = self.credit_bytes.max(ASKED_CREDIT_BYTES);
+        if self.are_all_requested || !self.requested_logs.is_empty() || !self.quiet_logs.due.is_empty() {
+            self.credit_bytes = self.credit_bytes.max(REQUESTED_CREDIT_BYTES);
         }
         let mut group = Vec::new();
-        if self.begun.is_some() || self.credit_bytes <= 0 {
+        if self.in_flight_since.is_some() || self.credit_bytes <= 0 {
             return group;
         }
         self.search(is_awaited, &unwritten);
         let is_large = |log: Unwritten| log.bytes >= DUE_BYTES || log.is_pressing;
         let mut large = grown.filter(|id| is_large(unwritten(*id))).fuse();
         while self.credit_bytes > 0 && group.len() < GROUP_LOGS_MAX {
-            let urgent =
-                large.next().or_else(|| self.asked.pop_first()).or_else(|| self.holding_up_journal.pop_front());
-            let Some(id) = urgent.or_else(|| self.quiet.due.pop_front()) else { break };
+            let urgent = large
+                .next()
+                .or_else(|| self.requested_logs.pop_first())
+                .or_else(|| self.holding_up_journal.pop_front());
+            let Some(id) = urgent.or_else(|| self.quiet_logs.due.pop_front()) else { break };
             let log = unwritten(id);
             if log.can_write && !group.contains(&id) {
                 self.credit_bytes -= log.bytes as isize;
@@ -126,29 +130,29 @@ impl WriteBacks {
             }
         }
         self.credit_bytes = self.credit_bytes.min(0);
-        self.begun = group.first().map(|_| now);
+        self.in_flight_since = group.first().map(|_| now);
         group
     }
 
     fn search(&mut self, is_awaited: bool, unwritten: impl Fn(PartitionId) -> Unwritten) {
-        let are_all_asked = self.are_all_asked;
+        let are_all_requested = self.are_all_requested;
         let is_due = |id: &PartitionId| {
             let log = unwritten(*id);
-            log.is_awaited || (are_all_asked && log.newest_entry.is_some())
+            log.is_awaited || (are_all_requested && log.newest_entry.is_some())
         };
-        // Drop the logs that are not due any more. The search below runs only if the list is empty, so they would hide
-        // logs that are due.
+        // Remove the logs that are no longer due from the front of the list. The list is refilled below only when it is
+        // empty, so outdated entries would keep logs that are due from being found.
         while self.holding_up_journal.front().is_some_and(|id| !is_due(id)) {
             self.holding_up_journal.pop_front();
         }
-        if self.holding_up_journal.is_empty() && (are_all_asked || is_awaited) {
-            self.lacking_since.retain(|id, _| unwritten(*id).newest_entry.is_some());
-            self.holding_up_journal.extend(self.lacking_since.keys().copied().filter(is_due));
-            self.are_all_asked &= !self.holding_up_journal.is_empty();
+        if self.holding_up_journal.is_empty() && (are_all_requested || is_awaited) {
+            self.unwritten_since_round.retain(|id, _| unwritten(*id).newest_entry.is_some());
+            self.holding_up_journal.extend(self.unwritten_since_round.keys().copied().filter(is_due));
+            self.are_all_requested &= !self.holding_up_journal.is_empty();
         }
     }
 
     pub(crate) fn on_written(&mut self) {
-        self.begun = None;
+        self.in_flight_since = None;
     }
 }

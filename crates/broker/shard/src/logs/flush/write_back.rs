@@ -23,7 +23,7 @@ pub(super) struct DueWriteBacks {
 }
 
 impl DueWriteBacks {
-    pub(super) fn is_admitted(&self) -> bool {
+    pub(super) fn has_drive_budget(&self) -> bool {
         self.claim.poll_admitted(Waker::noop()).is_ready()
     }
 }
@@ -36,13 +36,13 @@ impl Logs {
         dir: &LogDir,
         grown: impl Iterator<Item = PartitionId>,
     ) -> Option<DueWriteBacks> {
-        if self.is_out_of_time() {
+        if self.must_skip_optional_work() {
             return None;
         }
         let table = self.replicas.table();
         let write_backs = &mut dir.planner.borrow_mut().write_backs;
         if self.cx.is_stopping() {
-            write_backs.ask_all();
+            write_backs.request_all();
         }
         let awaited = dir.awaited_lease();
         let unwritten = |id| {
@@ -53,15 +53,17 @@ impl Logs {
         if ids.is_empty() {
             return None;
         }
-        // The group is not in flight yet, and the flush loop asks for no other while it holds this one.
-        write_backs.begun = None;
+        // Undo the mark that `group` has set: these write-backs are in flight only once the drive's budget admits them.
+        // No second group can be chosen meanwhile, because the flush loop does not call this function while it holds
+        // one.
+        write_backs.in_flight_since = None;
         let bytes = ids.iter().map(|id| unwritten(*id).bytes + OPERATION_BYTES).sum();
         Some(DueWriteBacks { ids, claim: dir.drive.claim(Lane::WriteBack, bytes) })
     }
 
     /// Plans the writes of a group that the drive's budget has admitted, and starts the task that executes them.
     pub(super) fn begin_write_backs(self: &Rc<Self>, dir: &Rc<LogDir>, DueWriteBacks { ids, claim }: DueWriteBacks) {
-        if self.is_out_of_time() {
+        if self.must_skip_optional_work() {
             return;
         }
         let table = &mut *self.replicas.table_mut();
@@ -71,7 +73,7 @@ impl Logs {
             let plan = replica.log.write_back_plan(self.cx.monotonic_ms());
             group.add(replica, plan)
         }));
-        dir.planner.borrow_mut().write_backs.begun = Some(self.cx.rt.now());
+        dir.planner.borrow_mut().write_backs.in_flight_since = Some(self.cx.rt.now());
         let next_cycle = dir.cycles.next_number();
         let logs = self.clone();
         let dir = dir.clone();

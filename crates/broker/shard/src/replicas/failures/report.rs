@@ -43,16 +43,16 @@ impl FailureReporter {
     async fn send_report(&self) -> Option<bool> {
         let broker = self.cx.me;
         let epoch = self.cx.broker_epoch()?;
-        let reply = if let Some(logs) = for_one_report(self.unreported_logs()) {
+        let reply = if let Some(logs) = limit_to_one_report(self.unreported_logs()) {
             self.cx.ask_controller(ReportFailedLogs { broker, epoch, logs }).await
-        } else if let Some(partitions) = for_one_report(self.pending_step_downs()) {
+        } else if let Some(partitions) = limit_to_one_report(self.pending_step_downs()) {
             self.cx.ask_controller(request::StepDown { broker, epoch, partitions }).await
-        } else if let Some(replicas) = for_one_report(self.electable_without_records()) {
+        } else if let Some(replicas) = limit_to_one_report(self.electable_despite_loss()) {
             self.cx.ask_controller(ReportLostReplicas { broker, epoch, replicas }).await
-        } else if let Some(logs) = for_one_report(self.pending_hand_overs()) {
+        } else if let Some(logs) = limit_to_one_report(self.pending_hand_overs()) {
             self.cx.ask_controller(HandOverDamaged { broker, epoch, logs }).await
         } else {
-            let logs = for_one_report(self.unreported_repairs())?;
+            let logs = limit_to_one_report(self.unreported_repairs())?;
             self.cx.ask_controller(ReportRepairedLogs { broker, epoch, logs }).await
         };
         Some(reply == Some(Ok(())))
@@ -87,8 +87,8 @@ impl FailureReporter {
         self.replicas.failures.pending_step_downs(&self.cx.image())
     }
 
-    fn electable_without_records(&self) -> Vec<LostReplica> {
-        self.replicas.failures.electable_without_records(&self.cx.image(), &self.replicas.table())
+    fn electable_despite_loss(&self) -> Vec<LostReplica> {
+        self.replicas.failures.electable_despite_loss(&self.cx.image(), &self.replicas.table())
     }
 
     fn pending_hand_overs(&self) -> Vec<FailedLog> {
@@ -97,7 +97,7 @@ impl FailureReporter {
 }
 
 /// As many items as fit into a report; `None` if there are none.
-fn for_one_report<T>(mut items: Vec<T>) -> Option<Vec<T>> {
+fn limit_to_one_report<T>(mut items: Vec<T>) -> Option<Vec<T>> {
     items.truncate(limits::FAILED_LOGS_PER_REPORT_MAX);
     (!items.is_empty()).then_some(items)
 }

@@ -14,16 +14,16 @@ use super::{IncomingBatch, Produces};
 use crate::replicas::{Replicas, Table};
 
 /// A batch that waits until this shard leads its partition.
-pub(super) struct EarlyBatch {
+pub(super) struct BatchAwaitingLeadership {
     batch: IncomingBatch,
     /// When the batch is refused, if the leadership has not begun by then.
     until: Monotonic,
 }
 
-impl EarlyBatch {
-    pub(super) fn new(batch: IncomingBatch) -> EarlyBatch {
+impl BatchAwaitingLeadership {
+    pub(super) fn new(batch: IncomingBatch) -> BatchAwaitingLeadership {
         let until = batch.options.now.after(limits::LEADERSHIP_AWAITED_MAX);
-        EarlyBatch { batch, until }
+        BatchAwaitingLeadership { batch, until }
     }
 }
 
@@ -36,37 +36,41 @@ impl Produces {
     }
 
     /// Removes the early batches that meet `is_wanted`, and returns them in the order in which they came.
-    fn take_early(&self, is_wanted: impl Fn(&EarlyBatch) -> bool) -> Vec<IncomingBatch> {
-        self.early.borrow_mut().extract_if(.., |early| is_wanted(early)).map(|early| early.batch).collect()
+    fn take_awaiting_leadership(&self, is_wanted: impl Fn(&BatchAwaitingLeadership) -> bool) -> Vec<IncomingBatch> {
+        self.awaiting_leadership
+            .borrow_mut()
+            .extract_if(.., |early| is_wanted(early))
+            .map(|early| early.batch)
+            .collect()
     }
 
     /// Number of batches that wait until this shard leads their partition.
     #[cfg(test)]
-    pub(crate) fn early_batches(&self) -> usize {
-        self.early.borrow().len()
+    pub(crate) fn count_awaiting_leadership(&self) -> usize {
+        self.awaiting_leadership.borrow().len()
     }
 }
 
 impl Replicas {
     /// Appends the batches that have waited for this shard to lead the partition. Called when the leadership begins.
     pub(crate) fn append_early(&self, id: PartitionId) {
-        let waiting = self.produces.take_early(|early| early.batch.part.partition == id);
+        let waiting = self.produces.take_awaiting_leadership(|early| early.batch.part.partition == id);
         let now = self.cx.rt.now();
         let now_ms = self.cx.rt.wall_ms();
         self.update(|table, effects| {
             for mut batch in waiting {
-                batch.resume_at(now, now_ms);
-                self.produces.place(table, batch, None, effects);
+                batch.refresh_current_time(now, now_ms);
+                self.produces.append_hold_or_refuse(table, batch, None, effects);
             }
         });
     }
 
     /// Refuses the batches that have waited too long for this shard to lead their partition, or that wait in vain.
     pub(crate) fn refuse_early(&self, now: Monotonic) {
-        let is_over = |early: &EarlyBatch| {
+        let is_over = |early: &BatchAwaitingLeadership| {
             now >= early.until || !self.produces.is_about_to_lead(&self.table(), early.batch.part.partition)
         };
-        for batch in self.produces.take_early(is_over) {
+        for batch in self.produces.take_awaiting_leadership(is_over) {
             self.produces.refuse(&batch, ProduceError::NotLeader);
         }
     }

@@ -30,7 +30,7 @@ impl LocalReplica {
     pub(super) fn needs_enlisting(&self, part: &ProducePart, confirmed: Option<&EnlistRequest>) -> bool {
         let producer = producer_of(part);
         let is_confirmed = |guard| confirmed.is_some_and(|it| (it.producer, it.guard) == (producer, guard));
-        part.transaction.is_some() && !self.guard(producer).is_ok_and(|guard| guard.is_none_or(is_confirmed))
+        part.transaction.is_some() && !self.enlist_guard(producer).is_ok_and(|guard| guard.is_none_or(is_confirmed))
     }
 }
 
@@ -44,11 +44,12 @@ impl Produces {
         let earliest = options.received.after(limits::ENLISTING_MIN);
         let latest = options.received.after(limits::ENLISTING_MAX);
         let until = options.deadline.clamp(earliest, latest);
-        let guard = table.get(partition).ok_or(ProduceError::NotLeader).and_then(|replica| replica.guard(producer));
+        let guard =
+            table.get(partition).ok_or(ProduceError::NotLeader).and_then(|replica| replica.enlist_guard(producer));
         match guard.map(|guard| guard.zip(batch.part.transaction.clone())) {
             Ok(Some((guard, transaction))) if options.now < until => {
-                self.pending.expect_commit_after(batch.ticket);
-                self.hold(batch);
+                self.pending.stop_expecting_next_batch(batch.ticket);
+                self.hold_until_answered(batch);
                 self.enlist_requests.push(EnlistRequest { partition, transaction, producer, guard, until });
             }
             Ok(_) => self.refuse(&batch, ProduceError::NotEnlisted(EnlistError::Unavailable)),
@@ -71,8 +72,8 @@ impl Replicas {
                         self.produces.refuse(&batch, error.into())
                     }
                     _ => {
-                        batch.resume_at(now, now_ms);
-                        self.produces.place(table, batch, answer.is_ok().then_some(request), effects);
+                        batch.refresh_current_time(now, now_ms);
+                        self.produces.append_hold_or_refuse(table, batch, answer.is_ok().then_some(request), effects);
                     }
                 }
             }

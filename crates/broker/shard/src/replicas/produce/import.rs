@@ -15,7 +15,7 @@ use model::LeaderEpoch;
 use records::batch::{self, BatchHeader};
 use replication::Acks;
 
-use super::{Produces, WaitPurpose};
+use super::{Produces, ReplicationWaitPurpose};
 use crate::replicas::{LocalReplica, Replicas, Table};
 
 impl Replicas {
@@ -30,7 +30,7 @@ impl Replicas {
                     part.partition,
                     leader_epoch,
                     log.end,
-                    WaitPurpose::AckSingleWrite,
+                    ReplicationWaitPurpose::AckSingleWrite,
                 );
                 (replicated, log)
             });

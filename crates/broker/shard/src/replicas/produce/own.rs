@@ -15,7 +15,7 @@ use crate::replicas::Replicas;
 
 /// Why a task waits for the high watermark to reach an offset.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WaitPurpose {
+pub(crate) enum ReplicationWaitPurpose {
     /// To acknowledge a write whose client then sends its next one, as a producer does. The next flush cycle waits
     /// briefly for such writes.
     AckWriteInSeries,
@@ -51,7 +51,7 @@ impl Replicas {
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         end_offset: i64,
-        purpose: WaitPurpose,
+        purpose: ReplicationWaitPurpose,
     ) -> impl Future<Output = Result<(), ProduceError>> + use<> {
         let deadline = self.cx.rt.now().after(Duration::from_millis(self.cx.config.broker.offsets_commit_timeout_ms));
         self.until_replicated_by(deadline, id, leader_epoch, end_offset, purpose)
@@ -64,14 +64,17 @@ impl Replicas {
         id: PartitionId,
         leader_epoch: LeaderEpoch,
         end_offset: i64,
-        purpose: WaitPurpose,
+        purpose: ReplicationWaitPurpose,
     ) -> impl Future<Output = Result<(), ProduceError>> + use<> {
         let now = self.cx.rt.now();
         let (caller, reply) = Caller::here::<ShardProduce>();
-        let flush_deadline =
-            if purpose == WaitPurpose::ShowEarlierWrites { deadline } else { now.after(FLUSH_WAIT).max(deadline) };
-        let is_in_series = purpose == WaitPurpose::AckWriteInSeries;
-        let ticket = self.produces.pending.insert_wait(caller, now, is_in_series);
+        let flush_deadline = if purpose == ReplicationWaitPurpose::ShowEarlierWrites {
+            deadline
+        } else {
+            now.after(FLUSH_WAIT).max(deadline)
+        };
+        let expects_next_batch = purpose == ReplicationWaitPurpose::AckWriteInSeries;
+        let ticket = self.produces.pending.insert_replication_wait(caller, now, expects_next_batch);
         self.update(|table, effects| {
             let replica = table.get_mut(id).filter(|it| it.role.leader_epoch() == leader_epoch);
             let Some((dir, Some(leader))) = replica.map(|it| (it.dir.clone(), it.role.leader_mut())) else {
@@ -81,11 +84,11 @@ impl Replicas {
             let log_append_time_ms = None;
             let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
             leader.on_waiter(Acks::All, waiter, effects);
-            if is_in_series {
+            if expects_next_batch {
                 dir.cycles.on_produce();
             }
         });
-        self.leader_timer_wanted.notify();
+        self.leader_timer_wake_up.notify();
         // The reply is dropped only when the shard stops.
         async move {
             reply.await.ok().and_then(|mut outcomes| outcomes.pop()).unwrap_or(Err(ProduceError::NotLeader)).map(drop)

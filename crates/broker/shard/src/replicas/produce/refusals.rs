@@ -16,28 +16,28 @@ pub(super) const REFUSAL_KEPT_FOR: Duration = Duration::from_secs(10);
 /// Minimum interval between purges of expired refusals.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that a shard remembers. They then take about 700 KiB.
-const REFUSED_MAX: usize = 8_192;
+const REMEMBERED_REFUSALS_MAX: usize = 8_192;
 
 /// The earliest refused batch that a producer has yet to send again to a partition.
 struct StoredRefusal {
-    epoch: i16,
+    producer_epoch: i16,
     base_sequence: i32,
     error: ProduceError,
     /// When the producer was first refused.
-    since: Monotonic,
+    first_refused_at: Monotonic,
     /// When the refusal is forgotten.
-    until: Monotonic,
+    expires_at: Monotonic,
 }
 
 /// What the recent refusals in a partition say about an incoming batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RefusalFacts {
     /// The remembered refusal of the batch's producer, if there is one.
-    pub(super) of_producer: Option<Refusal>,
+    pub(super) producer_refusal: Option<Refusal>,
     /// The time since the partition got a corrupt batch, if it got one lately.
-    pub(super) since_corrupt: Option<Duration>,
+    pub(super) since_corrupt_batch: Option<Duration>,
     /// Whether the shard remembers so many refusals that it has no room for another.
-    pub(super) is_full: bool,
+    pub(super) is_at_capacity: bool,
 }
 
 /// A refused batch that its producer has yet to send again.
@@ -46,7 +46,7 @@ pub(super) struct Refusal {
     pub(super) base_sequence: i32,
     pub(super) error: ProduceError,
     /// The time since the producer was first refused.
-    pub(super) waited: Duration,
+    pub(super) since_first_refusal: Duration,
 }
 
 impl Refusal {
@@ -63,16 +63,16 @@ pub(super) struct RecentRefusals {
     next_purge: Option<Monotonic>,
     /// When each partition last got a corrupt batch. Such a batch may be any producer's, because its header cannot be
     /// trusted.
-    corrupt_at: crate::Map<PartitionId, Monotonic>,
+    last_corrupt_batch_at: crate::Map<PartitionId, Monotonic>,
 }
 
 impl RecentRefusals {
     /// Remembers that a batch was refused, if the error is transient and no earlier batch of its producer is
     /// remembered.
     pub(super) fn on_refused(&mut self, id: PartitionId, batch: &BatchHeader, error: ProduceError, now: Monotonic) {
-        let RefusalFacts { of_producer, is_full, .. } = self.recall(id, batch, now);
+        let RefusalFacts { producer_refusal, is_at_capacity, .. } = self.facts_about(id, batch, now);
         if error == ProduceError::Corrupt {
-            self.corrupt_at.insert(id, now);
+            self.last_corrupt_batch_at.insert(id, now);
         }
         let is_transient = match error {
             ProduceError::NotLeader
@@ -92,40 +92,57 @@ impl RecentRefusals {
             | ProduceError::InvalidProducerEpoch
             | ProduceError::InvalidTransactionState => false,
         };
-        if batch.producer_id.0 < 0 || !is_transient || is_full || of_producer.is_some_and(|it| it.precedes(batch)) {
+        if batch.producer_id.0 < 0
+            || !is_transient
+            || is_at_capacity
+            || producer_refusal.is_some_and(|it| it.precedes(batch))
+        {
             return;
         }
-        let epoch = batch.producer_epoch;
+        let producer_epoch = batch.producer_epoch;
         let base_sequence = batch.base_sequence;
-        let since = self.recent(id, batch, now).map_or(now, |earlier| earlier.since);
-        let refused = StoredRefusal { epoch, base_sequence, error, since, until: now.after(REFUSAL_KEPT_FOR) };
+        let first_refused_at = self.unexpired_refusal(id, batch, now).map_or(now, |earlier| earlier.first_refused_at);
+        let refused = StoredRefusal {
+            producer_epoch,
+            base_sequence,
+            error,
+            first_refused_at,
+            expires_at: now.after(REFUSAL_KEPT_FOR),
+        };
         self.refused.insert((id, batch.producer_id.0), refused);
     }
 
     /// Returns what the recent refusals say about an incoming batch.
-    pub(super) fn recall(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> RefusalFacts {
+    pub(super) fn facts_about(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> RefusalFacts {
         self.purge(now);
         let refusal = |it: &StoredRefusal| Refusal {
             base_sequence: it.base_sequence,
             error: it.error,
-            waited: now.since(it.since),
+            since_first_refusal: now.since(it.first_refused_at),
         };
         RefusalFacts {
-            of_producer: self.recent(id, batch, now).map(refusal),
-            since_corrupt: self.corrupt_at.get(&id).map(|at| now.since(*at)).filter(|time| *time < REFUSAL_KEPT_FOR),
-            is_full: self.refused.len() >= REFUSED_MAX,
+            producer_refusal: self.unexpired_refusal(id, batch, now).map(refusal),
+            since_corrupt_batch: self
+                .last_corrupt_batch_at
+                .get(&id)
+                .map(|at| now.since(*at))
+                .filter(|time| *time < REFUSAL_KEPT_FOR),
+            is_at_capacity: self.refused.len() >= REMEMBERED_REFUSALS_MAX,
         }
     }
 
     /// Whether a refusal of the batch's producer is remembered.
-    pub(super) fn has_refused(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> bool {
-        !self.refused.is_empty() && self.recent(id, batch, now).is_some()
+    pub(super) fn has_refused_producer(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> bool {
+        !self.refused.is_empty() && self.unexpired_refusal(id, batch, now).is_some()
     }
 
     /// Forgets the producer's refusal because this batch, which is the refused one or a later one, is in the log
     /// already.
-    pub(super) fn on_found(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) {
-        if self.recent(id, batch, now).is_some_and(|it| sequence_distance(it.base_sequence, batch.base_sequence) >= 0) {
+    pub(super) fn on_duplicate_found(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) {
+        if self
+            .unexpired_refusal(id, batch, now)
+            .is_some_and(|it| sequence_distance(it.base_sequence, batch.base_sequence) >= 0)
+        {
             self.refused.remove(&(id, batch.producer_id.0));
         }
     }
@@ -139,15 +156,17 @@ impl RecentRefusals {
 
     fn purge(&mut self, now: Monotonic) {
         if self.next_purge.is_none_or(|next| now >= next) {
-            self.refused.retain(|_, refused| now < refused.until);
+            self.refused.retain(|_, refused| now < refused.expires_at);
             self.refused.shrink_to_fit();
-            self.corrupt_at.retain(|_, at| now.since(*at) < REFUSAL_KEPT_FOR);
+            self.last_corrupt_batch_at.retain(|_, at| now.since(*at) < REFUSAL_KEPT_FOR);
             self.next_purge = Some(now.after(PURGE_INTERVAL));
         }
     }
 
-    fn recent(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<&StoredRefusal> {
-        self.refused.get(&(id, batch.producer_id.0)).filter(|it| it.epoch == batch.producer_epoch && now < it.until)
+    fn unexpired_refusal(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<&StoredRefusal> {
+        self.refused
+            .get(&(id, batch.producer_id.0))
+            .filter(|it| it.producer_epoch == batch.producer_epoch && now < it.expires_at)
     }
 }
 
@@ -166,11 +185,11 @@ mod tests {
             base_sequence,
             ..BatchHeader::gap(0..1, LeaderEpoch(0))
         };
-        let waited = [0, 3, 11, 21].map(|seconds| {
+        let since_first_refusal = [0, 3, 11, 21].map(|seconds| {
             let now = Monotonic(0).after(Duration::from_secs(seconds));
             refusals.on_refused(id, &batch(1), ProduceError::NotLeader, now);
-            refusals.recall(id, &batch(2), now).of_producer.unwrap().waited.as_secs()
+            refusals.facts_about(id, &batch(2), now).producer_refusal.unwrap().since_first_refusal.as_secs()
         });
-        assert_eq!(waited, [0, 3, 11, 0]);
+        assert_eq!(since_first_refusal, [0, 3, 11, 0]);
     }
 }

@@ -37,10 +37,10 @@ use super::refusals::{REFUSAL_KEPT_FOR, RefusalFacts};
 
 /// How long a leader waits for the batch that fills a gap in a producer's sequence numbers. Even on a busy machine, the
 /// client has had time to send the batch by then.
-const GAP_WAIT: Duration = Duration::from_secs(2);
+const SEQUENCE_GAP_WAIT: Duration = Duration::from_secs(2);
 
 /// What the log's producer table says about a batch.
-type Verdict = Result<ProducerVerdict, SequenceError>;
+type ProducerTableVerdict = Result<ProducerVerdict, SequenceError>;
 
 /// What a leader does with a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(super) enum Decision {
         timestamp: i64,
     },
     /// The batch waits for the answer to this question, and the leader then decides again.
-    Ask(Question),
+    Ask(QuestionBeforeAppend),
     /// The batch gets this transient error, so that the producer sends it again behind its earlier batches.
     Retry(ProduceError),
     Refuse(ProduceError),
@@ -61,16 +61,16 @@ pub(super) enum Decision {
 
 /// What a leader must find out before it can decide about a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum QuestionBeforeAppend {
     /// Does the partition belong to the producer's transaction?
     IsEnlisted,
     /// Does the stored batch at these offsets have the same records as the producer's batch?
-    MatchesOriginal { base_offset: i64, last_offset: i64 },
+    MatchesStoredBatch { base_offset: i64, last_offset: i64 },
 }
 
 /// How the stored batch with the same sequence numbers compares with a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OriginalMatch {
+pub(super) enum StoredBatchMatch {
     Same,
     Different,
     /// The local log no longer has the batch as it was written.
@@ -83,7 +83,7 @@ struct SequenceFacts {
     /// The batch's transaction is not open in this partition, and its coordinator has not just confirmed it.
     needs_enlisting: bool,
     /// The batch belongs to a transaction of protocol version 2.
-    is_v2: bool,
+    is_transaction_v2: bool,
     /// Records have been deleted from the start of the log, so the log may have lost the producer's earlier batches.
     is_log_trimmed: bool,
     undeletion: Option<UndeletionFacts>,
@@ -99,7 +99,7 @@ struct UndeletionFacts {
     has_producer_written_since: bool,
     has_open_transaction: bool,
     /// How the batch compares with the stored batch that has its sequence numbers. `None` until they are compared.
-    original: Option<OriginalMatch>,
+    retry_comparison: Option<StoredBatchMatch>,
 }
 
 /// The evidence that a batch has overtaken an earlier batch of its producer, which the producer will send again.
@@ -108,31 +108,33 @@ struct OvertakingFacts {
     /// The leadership is so recent that the producer may still have a request in flight to the former leader.
     is_leader_new: bool,
     /// The time since the connection refused a batch that no shard has seen, if it has lately done so.
-    since_connection_refused: Option<Duration>,
+    since_refusal_by_connection: Option<Duration>,
     refusals: RefusalFacts,
 }
 
 /// Decides about a batch from the verdict of the log's producer table and the other facts.
-fn decide(batch: &BatchHeader, verdict: Verdict, facts: &SequenceFacts) -> Decision {
-    let verdict = match facts.undeletion.map_or(Ok(verdict), |undeletion| undeletion.revise(batch, verdict)) {
+fn decide(batch: &BatchHeader, verdict: ProducerTableVerdict, facts: &SequenceFacts) -> Decision {
+    let verdict = match facts.undeletion.map_or(Ok(verdict), |undeletion| undeletion.revise_verdict(batch, verdict)) {
         Ok(verdict) => verdict,
         Err(question) => return Decision::Ask(question),
     };
     let retry = |is_uncertain| facts.overtaking.retry_error(batch, is_uncertain).map(Decision::Retry);
     match verdict {
         Ok(ProducerVerdict::Append | ProducerVerdict::First) if facts.needs_enlisting => {
-            Decision::Ask(Question::IsEnlisted)
+            Decision::Ask(QuestionBeforeAppend::IsEnlisted)
         }
-        // A producer that began again at 0 during the deletion may have reached the expected sequence number by chance,
-        // and this batch may have overtaken another. Only this leader's refusals can show that: franz-go, the client
-        // that begins again, has one batch in flight until that batch is acknowledged.
+        // This is the producer's first batch since the topic was undeleted, and has the expected sequence number. That
+        // may be chance: if the producer began again at 0 while the topic was deleted, the batch may have overtaken an
+        // earlier one. It is enough to check this leader's refusals for such a batch, because franz-go, the client that
+        // begins again, keeps only one batch in flight until it gets an acknowledgement.
         Ok(ProducerVerdict::Append) if facts.undeletion.is_some_and(|it| !it.has_producer_written_since) => {
-            facts.overtaking.earlier_error(batch).map_or(Decision::Append, Decision::Retry)
+            facts.overtaking.earlier_batch_error(batch).map_or(Decision::Append, Decision::Retry)
         }
         Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent) => Decision::Append,
-        // Each transaction of protocol version 2 begins at sequence 0. So an earlier batch of this one is still on its
-        // way, or has been deleted from the log.
-        Ok(ProducerVerdict::First) if facts.is_v2 && batch.base_sequence != 0 => {
+        // Each transaction of protocol version 2 begins at sequence 0. This batch has a later sequence number, but the
+        // producer table knows no batch before it. So an earlier batch of the transaction is still on its way, or has
+        // been deleted from the log.
+        Ok(ProducerVerdict::First) if facts.is_transaction_v2 && batch.base_sequence != 0 => {
             let error =
                 if facts.is_log_trimmed { ProduceError::UncertainSequence } else { ProduceError::OutOfOrderSequence };
             retry(true).unwrap_or(Decision::Refuse(error))
@@ -150,9 +152,14 @@ fn decide(batch: &BatchHeader, verdict: Verdict, facts: &SequenceFacts) -> Decis
 }
 
 impl UndeletionFacts {
-    /// Corrects a verdict that rests only on batches from before the undeletion: the producer then counts as unknown to
-    /// the log. Returns a question if the stored batch must be read first.
-    fn revise(self, batch: &BatchHeader, verdict: Verdict) -> Result<Verdict, Question> {
+    /// Corrects a verdict of the producer table that rests only on batches from before the topic was undeleted, by
+    /// treating the producer as unknown to the log. The error asks the caller to compare the batch with the stored one
+    /// first.
+    fn revise_verdict(
+        self,
+        batch: &BatchHeader,
+        verdict: ProducerTableVerdict,
+    ) -> Result<ProducerTableVerdict, QuestionBeforeAppend> {
         Ok(match verdict {
             Err(SequenceError::OutOfOrderSequence { found, expected, .. })
                 if !self.has_producer_written_since && (found == 0 || sequence_distance(expected, found) > 0) =>
@@ -160,7 +167,10 @@ impl UndeletionFacts {
                 Ok(ProducerVerdict::First)
             }
             Ok(ProducerVerdict::Duplicate { base_offset, last_offset, timestamp }) if base_offset < self.end_offset => {
-                match self.is_retry(batch, timestamp).ok_or(Question::MatchesOriginal { base_offset, last_offset })? {
+                match self
+                    .is_retry(batch, timestamp)
+                    .ok_or(QuestionBeforeAppend::MatchesStoredBatch { base_offset, last_offset })?
+                {
                     true => verdict,
                     // The batch may be new, so it is normally appended: a duplicate is better than a loss. An open
                     // transaction must get no duplicate, so its producer gets an error instead.
@@ -183,33 +193,40 @@ impl UndeletionFacts {
         if batch.base_sequence == 0 || !batch.is_log_append_time() && batch.max_timestamp != stored_ms {
             return Some(false);
         }
-        self.original.map(|original| original == OriginalMatch::Same)
+        self.retry_comparison.map(|retry_comparison| retry_comparison == StoredBatchMatch::Same)
     }
 }
 
 impl OvertakingFacts {
     /// The error of an earlier batch that the producer has yet to send again.
-    fn earlier_error(&self, batch: &BatchHeader) -> Option<ProduceError> {
-        self.refusals.of_producer.filter(|refusal| refusal.precedes(batch)).map(|refusal| refusal.error)
+    fn earlier_batch_error(&self, batch: &BatchHeader) -> Option<ProduceError> {
+        self.refusals.producer_refusal.filter(|refusal| refusal.precedes(batch)).map(|refusal| refusal.error)
     }
 
     /// Returns a transient error if the batch should be sent again, because an earlier batch of its producer may be
     /// missing. `is_uncertain` means that the producer table does not know which sequence number comes next.
     fn retry_error(&self, batch: &BatchHeader, is_uncertain: bool) -> Option<ProduceError> {
-        let RefusalFacts { of_producer, since_corrupt, is_full } = self.refusals;
-        if let Some(error) = self.earlier_error(batch) {
+        let RefusalFacts { producer_refusal, since_corrupt_batch, is_at_capacity } = self.refusals;
+        if let Some(error) = self.earlier_batch_error(batch) {
             return Some(error);
         }
-        let since_refused = since_corrupt.into_iter().chain(self.since_connection_refused).min();
+        let since_refused = since_corrupt_batch.into_iter().chain(self.since_refusal_by_connection).min();
         let may_overtake = self.is_leader_new || (is_uncertain && since_refused.is_some());
-        // After a recent refusal the wait is longer, because the refused batch may be the missing one. The wait is
-        // still bounded, so that other producers' refusals cannot prolong it for ever.
-        let wait = if since_refused.is_some_and(|time| time < GAP_WAIT) { REFUSAL_KEPT_FOR } else { GAP_WAIT };
-        if !may_overtake || batch.base_sequence == 0 || of_producer.is_some_and(|refusal| refusal.waited >= wait) {
+        // Ask for retries for longer if a batch was refused recently, because that batch may be the missing one. The
+        // time is still limited, so that refusals of other producers' batches cannot prolong it for ever.
+        let wait = if since_refused.is_some_and(|time| time < SEQUENCE_GAP_WAIT) {
+            REFUSAL_KEPT_FOR
+        } else {
+            SEQUENCE_GAP_WAIT
+        };
+        if !may_overtake
+            || batch.base_sequence == 0
+            || producer_refusal.is_some_and(|refusal| refusal.since_first_refusal >= wait)
+        {
             return None;
         }
-        // When no refusal can be remembered, only a producer with a remembered one is refused again. The wait of any
-        // other producer could not be timed, and would never end.
-        if is_full { of_producer.map(|refusal| refusal.error) } else { Some(ProduceError::NotLeader) }
+        // If the table of refusals is full, ask for a retry only if the producer has an entry there already. Without an
+        // entry, the leader could not tell how long it has been asking, and would ask for ever.
+        if is_at_capacity { producer_refusal.map(|refusal| refusal.error) } else { Some(ProduceError::NotLeader) }
     }
 }

@@ -16,12 +16,11 @@ const DECAY_DIVISOR: usize = 16;
 pub(in crate::replicas) struct TailBudget {
     base_bytes: usize,
     grown_bytes: usize,
-    /// The machine is short of memory.
-    is_short: bool,
+    is_memory_short: bool,
     /// The size of the records that readers have not found in memory since the last resize.
-    missed_bytes: usize,
-    /// The size of the records that were evicted from logs with readers, less what growth has made up for. It caps the
-    /// next growth.
+    cache_miss_bytes: usize,
+    /// The size of the records that were evicted from logs with readers, minus what the budget has grown by since. The
+    /// budget grows by at most this much at the next resize, because more memory would not have prevented other misses.
     evicted_bytes: usize,
     resizes_without_miss: usize,
 }
@@ -31,11 +30,12 @@ impl TailBudget {
         TailBudget { base_bytes, ..TailBudget::default() }
     }
 
-    /// The limit for cached records while `pinned_bytes` cannot be evicted. Pinned and cached records share three
-    /// quarters of the base. The last quarter is left for records that are on their way in or out, which are not
-    /// counted.
+    /// The limit for cached records, given that `pinned_bytes` of records cannot be evicted. Both kinds together get
+    /// three quarters of the base size, but cached records get at least one quarter, and all of the budget's growth.
+    /// The last quarter is for records that are being received or sent, which are not counted. While memory is short,
+    /// each quarter shrinks to a sixteenth.
     pub(super) fn cached_bytes_max(&self, pinned_bytes: usize) -> usize {
-        let quarter = self.base_bytes / if self.is_short { 16 } else { 4 };
+        let quarter = self.base_bytes / if self.is_memory_short { 16 } else { 4 };
         (3 * quarter).saturating_sub(pinned_bytes).max(quarter) + self.grown_bytes
     }
 
@@ -44,7 +44,7 @@ impl TailBudget {
     }
 
     pub(super) fn on_missed(&mut self, bytes: usize) {
-        self.missed_bytes += bytes;
+        self.cache_miss_bytes += bytes;
     }
 
     pub(super) fn on_evicted(&mut self, bytes: usize) {
@@ -54,15 +54,15 @@ impl TailBudget {
     /// Adapts the budget to the readers' misses, and must be called regularly. The budget may grow by `spare_bytes` or,
     /// if that is negative, must release that much of its growth. Returns how much of the spare memory the budget has
     /// taken.
-    pub(in crate::replicas) fn resize(&mut self, spare_bytes: isize, is_short: bool) -> usize {
+    pub(in crate::replicas) fn resize(&mut self, spare_bytes: isize, is_memory_short: bool) -> usize {
         let before = self.grown_bytes;
-        let lacking = std::mem::take(&mut self.missed_bytes).min(self.evicted_bytes);
+        let lacking = std::mem::take(&mut self.cache_miss_bytes).min(self.evicted_bytes);
         self.evicted_bytes -= lacking;
         self.resizes_without_miss = if lacking == 0 { self.resizes_without_miss + 1 } else { 0 };
         let unneeded =
             if self.resizes_without_miss > RESIZES_BEFORE_DECAY { before.div_ceil(DECAY_DIVISOR) } else { 0 };
         self.grown_bytes = (before + lacking - unneeded).min(before.saturating_add_signed(spare_bytes));
-        self.is_short = is_short;
+        self.is_memory_short = is_memory_short;
         self.grown_bytes.saturating_sub(before)
     }
 }

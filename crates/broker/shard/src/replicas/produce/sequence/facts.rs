@@ -12,10 +12,11 @@ use crate::replicas::produce::{AppendOptions, EnlistRequest, Produces};
 use crate::replicas::{LocalReplica, Role};
 
 /// How long a request to a former leader may stay unanswered, by the clients' default timeouts.
-const FORMER_LEADER_WAIT: Duration = Duration::from_secs(60);
+const FORMER_LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl LocalReplica {
-    /// The log's end offset when its topic was last undeleted, or the log's start if that has passed it since.
+    /// The end offset that the log had when its topic was last undeleted. If the log start has moved beyond that offset
+    /// since, this is the log start.
     pub(crate) fn end_at_undeletion(&self, image: &Image) -> Option<i64> {
         let hidden_in = LeaderEpoch(image.topic(self.id.topic_id)?.undeleted_in()?.0 - 1);
         let (_, end_offset) = self.log.epochs().end_offset_for(hidden_in, self.log.offsets().log_end_offset)?;
@@ -38,17 +39,17 @@ impl Produces {
             SequenceFacts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..SequenceFacts::default() };
         // Nearly every batch is in order, and its decision needs none of these lookups.
         let is_in_order = matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent));
-        if !is_in_order || self.refusals.borrow().has_refused(part.partition, &part.header, options.now) {
-            facts.is_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
+        if !is_in_order || self.refusals.borrow().has_refused_producer(part.partition, &part.header, options.now) {
+            facts.is_transaction_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
-            facts.undeletion = self.undeletion(replica, part.header.producer_id, options);
-            facts.overtaking = self.overtaking(replica, part, options);
+            facts.undeletion = self.undeletion_facts(replica, part.header.producer_id, options);
+            facts.overtaking = self.overtaking_facts(replica, part, options);
         }
         decide(&part.header, verdict, &facts)
     }
 
     /// Returns `None` unless the replica leads, its topic has been undeleted, and its log knows the producer.
-    fn undeletion(
+    fn undeletion_facts(
         &self,
         replica: &LocalReplica,
         producer_id: ProducerId,
@@ -70,21 +71,24 @@ impl Produces {
             end_offset,
             has_producer_written_since: log.producers().seen_end(producer_id) > end_offset,
             has_open_transaction: log.producers().state(producer_id)?.open_since.is_some(),
-            original: options.original.filter(|(read_in, _)| *read_in == leader_epoch).map(|(_, original)| original),
+            retry_comparison: options
+                .retry_comparison
+                .filter(|(read_in, _)| *read_in == leader_epoch)
+                .map(|(_, result)| result),
         })
     }
 
-    fn overtaking(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> OvertakingFacts {
+    fn overtaking_facts(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> OvertakingFacts {
         let AppendOptions { now, refused_at, .. } = options;
         if self.cx.config.injected.append_overtaking_batches {
             return OvertakingFacts::default();
         }
-        let mut refusals = self.refusals.borrow_mut().recall(part.partition, &part.header, now);
+        let mut refusals = self.refusals.borrow_mut().facts_about(part.partition, &part.header, now);
         if self.cx.config.injected.overtake_corrupt_batches {
-            refusals.since_corrupt = None;
+            refusals.since_corrupt_batch = None;
         }
         let is_leader_new =
-            matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_WAIT, now));
-        OvertakingFacts { is_leader_new, since_connection_refused: refused_at.map(|at| now.since(at)), refusals }
+            matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_REQUEST_TIMEOUT, now));
+        OvertakingFacts { is_leader_new, since_refusal_by_connection: refused_at.map(|at| now.since(at)), refusals }
     }
 }

@@ -10,15 +10,17 @@ use crate::replicas::produce::refusals::Refusal;
 
 const ID: ProducerId = ProducerId(1);
 const TIME_MS: i64 = 1_000;
-const NEXT: Verdict = Ok(ProducerVerdict::Append);
-const FIRST: Verdict = Ok(ProducerVerdict::First);
-const UNCERTAIN: Verdict = Err(SequenceError::Uncertain { producer_id: ID });
-const FENCED: Verdict = Err(SequenceError::InvalidProducerEpoch { producer_id: ID, found: 0, current: 1 });
-const SEEN: Verdict = Ok(ProducerVerdict::Duplicate { base_offset: 7, last_offset: 7, timestamp: TIME_MS });
-const SEEN_AT_OTHER_TIME: Verdict = Ok(ProducerVerdict::Duplicate { base_offset: 7, last_offset: 7, timestamp: 0 });
+const NEXT: ProducerTableVerdict = Ok(ProducerVerdict::Append);
+const FIRST: ProducerTableVerdict = Ok(ProducerVerdict::First);
+const UNCERTAIN: ProducerTableVerdict = Err(SequenceError::Uncertain { producer_id: ID });
+const FENCED: ProducerTableVerdict = Err(SequenceError::InvalidProducerEpoch { producer_id: ID, found: 0, current: 1 });
+const SEEN: ProducerTableVerdict =
+    Ok(ProducerVerdict::Duplicate { base_offset: 7, last_offset: 7, timestamp: TIME_MS });
+const SEEN_AT_OTHER_TIME: ProducerTableVerdict =
+    Ok(ProducerVerdict::Duplicate { base_offset: 7, last_offset: 7, timestamp: 0 });
 const DUPLICATE: Decision = Decision::Duplicate { base_offset: 7, last_offset: 7, timestamp: TIME_MS };
 
-fn instead_of_5(found: i32) -> Verdict {
+fn instead_of_5(found: i32) -> ProducerTableVerdict {
     Err(SequenceError::OutOfOrderSequence { producer_id: ID, found, expected: 5 })
 }
 
@@ -26,7 +28,7 @@ fn batch(base_sequence: i32) -> BatchHeader {
     BatchHeader { producer_id: ID, base_sequence, max_timestamp: TIME_MS, ..BatchHeader::gap(0..1, LeaderEpoch(0)) }
 }
 
-fn check(rows: &[(&str, i32, Verdict, SequenceFacts, Decision)]) {
+fn check(rows: &[(&str, i32, ProducerTableVerdict, SequenceFacts, Decision)]) {
     for (case, sequence, verdict, facts, decision) in rows {
         assert_eq!(decide(&batch(*sequence), *verdict, facts), *decision, "{case}");
     }
@@ -53,11 +55,11 @@ fn without_other_facts_the_table_decides() {
 
 #[test]
 fn a_transaction_begins_with_its_coordinator_and_in_version_2_at_0() {
-    let v2 = SequenceFacts { is_v2: true, ..SequenceFacts::default() };
+    let v2 = SequenceFacts { is_transaction_v2: true, ..SequenceFacts::default() };
     let beginning = SequenceFacts { needs_enlisting: true, ..v2 };
     check(&[
-        ("in order", 0, NEXT, beginning, Ask(Question::IsEnlisted)),
-        ("perhaps fenced", 9, FIRST, beginning, Ask(Question::IsEnlisted)),
+        ("in order", 0, NEXT, beginning, Ask(QuestionBeforeAppend::IsEnlisted)),
+        ("perhaps fenced", 9, FIRST, beginning, Ask(QuestionBeforeAppend::IsEnlisted)),
         ("retry after the marker", 4, SEEN, beginning, DUPLICATE),
         ("confirmed", 0, FIRST, v2, Append),
         ("first batch missing", 9, FIRST, v2, Refuse(OutOfOrderSequence)),
@@ -69,11 +71,12 @@ fn a_transaction_begins_with_its_coordinator_and_in_version_2_at_0() {
 fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
     let none = SequenceFacts::default();
     let new_leader = with(none, |it| it.overtaking.is_leader_new = true);
-    let too_large = with(none, |it| it.overtaking.since_connection_refused = Some(Duration::ZERO));
-    let corrupt = |seconds| with(none, |it| it.overtaking.refusals.since_corrupt = Some(Duration::from_secs(seconds)));
+    let too_large = with(none, |it| it.overtaking.since_refusal_by_connection = Some(Duration::ZERO));
+    let corrupt =
+        |seconds| with(none, |it| it.overtaking.refusals.since_corrupt_batch = Some(Duration::from_secs(seconds)));
     let refused = |facts, base_sequence, seconds| {
-        let refusal = Refusal { base_sequence, error: Storage, waited: Duration::from_secs(seconds) };
-        with(facts, |it| it.overtaking.refusals.of_producer = Some(refusal))
+        let refusal = Refusal { base_sequence, error: Storage, since_first_refusal: Duration::from_secs(seconds) };
+        with(facts, |it| it.overtaking.refusals.producer_refusal = Some(refusal))
     };
     check(&[
         ("gap behind a refusal", 9, instead_of_5(9), refused(none, 5, 9), Retry(Storage)),
@@ -86,7 +89,7 @@ fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
         ("nothing precedes 0", 0, FIRST, new_leader, Append),
         ("still waiting", 9, FIRST, refused(new_leader, 9, 1), Retry(NotLeader)),
         ("waited in vain", 9, FIRST, refused(new_leader, 9, 2), Append),
-        ("no room", 9, FIRST, with(new_leader, |it| it.overtaking.refusals.is_full = true), Append),
+        ("no room", 9, FIRST, with(new_leader, |it| it.overtaking.refusals.is_at_capacity = true), Append),
         ("too large, unknown", 9, FIRST, refused(too_large, 9, 9), Retry(NotLeader)),
         ("too large, gap", 9, instead_of_5(9), too_large, Refuse(OutOfOrderSequence)),
         ("corrupt", 9, FIRST, corrupt(3), Retry(NotLeader)),
@@ -102,7 +105,7 @@ fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
     let at_8 = UndeletionFacts { end_offset: 8, ..UndeletionFacts::default() };
     let undeleted = facts(at_8);
     let resumed = facts(UndeletionFacts { end_offset: 7, has_producer_written_since: true, ..at_8 });
-    let compared = |original| facts(UndeletionFacts { original: Some(original), ..at_8 });
+    let compared = |retry_comparison| facts(UndeletionFacts { retry_comparison: Some(retry_comparison), ..at_8 });
     let open = facts(UndeletionFacts { has_open_transaction: true, ..at_8 });
     check(&[
         ("gap", 9, instead_of_5(9), undeleted, Append),
@@ -110,10 +113,16 @@ fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
         ("again at a remembered 0", 0, SEEN, undeleted, Append),
         ("backwards", 2, instead_of_5(2), undeleted, Refuse(OutOfOrderSequence)),
         ("other timestamp", 4, SEEN_AT_OTHER_TIME, undeleted, Append),
-        ("same timestamp", 4, SEEN, undeleted, Ask(Question::MatchesOriginal { base_offset: 7, last_offset: 7 })),
-        ("same records", 4, SEEN, compared(OriginalMatch::Same), DUPLICATE),
-        ("other records", 4, SEEN, compared(OriginalMatch::Different), Append),
-        ("records gone", 4, SEEN, compared(OriginalMatch::Gone), Append),
+        (
+            "same timestamp",
+            4,
+            SEEN,
+            undeleted,
+            Ask(QuestionBeforeAppend::MatchesStoredBatch { base_offset: 7, last_offset: 7 }),
+        ),
+        ("same records", 4, SEEN, compared(StoredBatchMatch::Same), DUPLICATE),
+        ("other records", 4, SEEN, compared(StoredBatchMatch::Different), Append),
+        ("records gone", 4, SEEN, compared(StoredBatchMatch::Gone), Append),
         ("open transaction", 0, SEEN, open, Refuse(UncertainSequence)),
         ("later gap", 9, instead_of_5(9), resumed, Refuse(OutOfOrderSequence)),
         ("later retry", 0, SEEN, resumed, DUPLICATE),
