@@ -15,7 +15,7 @@ use runtime::Rt;
 
 use crate::Session;
 
-/// Client ids and user names are truncated to this length in the tally.
+/// Client ids and user names are truncated to this length in the usage statistics.
 const NAME_BYTES_MAX: usize = 200;
 
 /// One connection's requests, bytes and records that have not been added to the shard's tally yet.
@@ -51,8 +51,8 @@ impl ConnectionUsage {
 pub(crate) struct ShardUsage(RefCell<ShardTally>);
 
 impl ShardUsage {
-    /// Attributes the session's further usage to the client id `id`. If the id has changed, the usage so far first goes
-    /// to the tally under the previous id.
+    /// Attributes the connection's further usage to the client id `id`. If that differs from the previous client id,
+    /// the usage so far is first added to the shard's statistics under the previous one.
     pub(crate) fn on_client_id(&self, rt: &Rt, session: &Session, id: &[u8]) {
         let id = &id[..id.len().min(NAME_BYTES_MAX + 1)];
         if *session.account.client_id.borrow() != id {
@@ -61,7 +61,7 @@ impl ShardUsage {
         }
     }
 
-    /// Moves the usage that the session has counted into the shard's tally.
+    /// Moves the requests, bytes and records that one connection has counted into the shard's usage statistics.
     pub(crate) fn collect_from(&self, session: &Session, now: Monotonic) {
         let throttled_seconds = session.throttle.take_paused_time(now).as_secs_f64();
         let usage = Usage { throttled_seconds, ..session.account.usage.take() };

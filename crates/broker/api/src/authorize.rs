@@ -69,7 +69,8 @@ pub(super) async fn serve<R: Authorize>(
     body: Bytes,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer,
 ) -> Result<R::Answer, Close> {
-    // A large produce request needs no pause after decoding: its bytes are mostly records, which are not decoded.
+    // Yield to other tasks after decoding a large request. A produce request is exempt, because it is quick to decode:
+    // its bytes are mostly records, which stay encoded.
     let is_large = body.len() > limits::SMALL_AMOUNT_BYTES_MAX && context.header.key != ApiKey::Produce;
     let request = R::decode(body, context.header)?;
     if is_large {

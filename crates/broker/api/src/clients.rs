@@ -82,7 +82,7 @@ impl Clients {
         caller.reply::<MakeRoom>(self.connections.make_room(&self.broker, among));
     }
 
-    /// Replies with what this shard's clients have done since the last call.
+    /// Replies with the requests, bytes and records of each client of this shard since the last call.
     pub fn answer_with_tally(&self, caller: Caller) {
         let rt = self.broker.rt.clone();
         let connections = self.connections.clone();

@@ -60,7 +60,8 @@ pub(crate) struct Connections {
 struct Connection {
     session: Rc<Session>,
     request_bytes: Budget,
-    /// Limits how much of the shard's budget `decoded_requests` this connection's concurrent requests may take.
+    /// Limits the memory that this connection's concurrently running requests may take from the shard's budget for
+    /// decoded requests.
     overlap_bytes: Budget,
     responses: Responses,
     end: Notify,

@@ -73,9 +73,11 @@ pub struct Api {
     pub max: i16,
 }
 
-/// Declares the served APIs. A handler is `async fn(&RequestContext, XRequest) -> impl Response`, and runs
-/// [`in_turn`]. The handler of an [`Overlapping`] API lets the next request start before it waits for a flush. Only a
-/// pipelined API starts as soon as its request is read, and returns its own [`Pending`].
+/// Declares the served APIs, in three groups by when a request may start. A request of an `in_turn` API starts after
+/// the connection's earlier requests (see [`in_turn`]), and its handler is `async fn(&RequestContext, XRequest) -> impl
+/// Response`. The handler of an `overlapping` API is the same, but lets the next request start before it waits for a
+/// flush (see [`Overlapping`]). A request of a `pipelined` API starts as soon as it is read, and its handler returns
+/// its own [`Pending`].
 macro_rules! apis {
     (
         pipelined { $($early:ident $first:literal..=$last:literal => $start:path,)* }
@@ -304,8 +306,8 @@ pub(crate) enum Pending {
 }
 
 impl Pending {
-    /// Whether the request holds memory permits of its own. The others use the session's, which serve one request at a
-    /// time.
+    /// Whether the request holds memory permits of its own. A request without them uses the permits in the connection's
+    /// session, which only one request can use at a time.
     pub(crate) fn has_own_memory(&self) -> bool {
         match self {
             Pending::Ready(_) | Pending::Produce(_) | Pending::Import(_) => true,

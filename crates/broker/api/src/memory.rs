@@ -36,8 +36,8 @@ impl Held {
         self.decoded.borrow().is_none() && self.response.borrow().is_none()
     }
 
-    /// Charges `bytes` more to the current request, beyond the estimate from its entries. Does nothing for a small
-    /// request, which holds no permit.
+    /// Adds `bytes` to the memory that the current request holds for its decoded form, on top of the initial estimate.
+    /// Does nothing for a request that is too small to hold a memory permit.
     pub(super) fn add_decoded(&self, bytes: usize) {
         self.decoded.borrow_mut().iter_mut().for_each(|decoded| decoded.resize(decoded.bytes() + bytes));
     }

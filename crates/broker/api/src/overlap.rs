@@ -2,7 +2,7 @@
 //! and would otherwise get only one commit for each flush cycle.
 //!
 //! ```text
-//! Queued ─ its memory is granted ─► HasTurn ─ `pass_turn`, or its response ─► Passed: the next request may start
+//! Queued ─ its memory is granted ─► HasTurn ─ `let_next_request_start`, or its response ─► NextMayStart
 //! ```
 //!
 //! *Invariants*: requests take effect in their order, because only one has the turn. A request of any other API starts
@@ -22,8 +22,7 @@ use crate::{Close, EncodedResponse, Handling, Pending, RequestContext};
 /// The estimated memory that a request takes on the shard that serves it, while it waits there for a flush.
 const CALL_BYTES: usize = 2 << 10;
 
-/// How far a request has got in the order of its connection: it waits, it is the one that runs, or it has let the next
-/// request start.
+/// Whether an [`Overlapping`] request has started, and whether the next request of its connection may start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     Queued,
@@ -82,14 +81,15 @@ impl Overlapping {
 }
 
 impl RequestContext {
-    /// Whether the request runs concurrently with others of its connection. It then has memory of its own instead of
-    /// the session's.
+    /// Whether the request runs concurrently with other requests of its connection. Such a request holds its own memory
+    /// permits, instead of using those in the connection's session.
     pub(crate) fn overlaps(&self) -> bool {
         self.stage.as_ref().is_some_and(|stage| stage.get() != Stage::Queued)
     }
 
-    /// Lets the next request start as soon as this handler waits. By then, the handler must have sent all its calls,
-    /// and no later call may be able to overtake them.
+    /// Lets the connection's next request start as soon as this handler awaits something. To keep requests in order,
+    /// the handler must by then have sent all its calls to the shards, and a later request's calls must be unable to
+    /// overtake them.
     pub(crate) fn pass_turn(&self) {
         if let Some(stage) = self.stage.as_ref().filter(|stage| stage.get() == Stage::HasTurn) {
             stage.set(Stage::Passed);

@@ -153,9 +153,8 @@ impl Throttle {
 }
 
 impl Arrival<'_> {
-    /// Whether the request must wait for the earlier ones. A client could otherwise queue many requests before the
-    /// first
-    /// one is charged.
+    /// Whether the request must wait for the connection's earlier requests, because a quota is charged for it only
+    /// after it has run. A client could otherwise queue many requests before the quota is charged for the first one.
     pub(crate) fn goes_alone(&self) -> bool {
         !self.is_produce() && self.charged_afterwards().next().is_some()
     }

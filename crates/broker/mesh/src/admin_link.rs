@@ -34,7 +34,7 @@ pub struct Link {
     pub searches: Calls<Vec<(PartitionId, i64)>, Vec<Option<lag::Next>>>,
     /// A shard asks for that lag, in JSON, on behalf of a client.
     pub lags: Calls<lag::Question, Bytes>,
-    /// The admin thread asks the shards what their clients have done.
+    /// The admin thread asks the shards for the requests, bytes and records of each of their clients.
     pub tallies: Calls<(), Vec<ShardTally>>,
     /// A shard asks for the broker's load, in JSON, on behalf of a client.
     pub loads: Calls<load::Question, Bytes>,

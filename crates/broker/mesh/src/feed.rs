@@ -21,32 +21,34 @@ use smallvec::SmallVec;
 use crate::message::{Fetched, Subscriber, SubscriptionId};
 use crate::queue;
 
-/// The most memory that one feed may reserve for pushed records. For larger responses, asking the shards costs little
-/// compared with handling the bytes.
+/// The most memory that one consumer's connection may reserve for records that shards push to it. Pushing more would
+/// gain little: for larger responses, asking the shards is cheap compared with handling the bytes.
 pub const CREDIT_BYTES_MAX: usize = 1 << 20;
-/// The overhead that each delivery takes from the feed's credit, on top of its records.
+/// The bytes that each push of one partition's records takes from the consumer's reserved memory, on top of the records
+/// themselves.
 const DELIVERY_OVERHEAD_BYTES: usize = 512;
 
 /// What a shard pushes to a consumer's connection: new records of subscribed partitions, and subscriptions that have
 /// ended.
 #[derive(Default)]
 pub struct Report {
-    /// The new records of each subscription. They continue where its previous delivery stopped, and reach the end of
-    /// the log.
+    /// The new records of each subscribed partition. They begin where the previous records of that subscription ended,
+    /// and reach the end of the log.
     pub deliveries: Vec<(SubscriptionId, Fetched)>,
-    /// The subscriptions that have ended, after any deliveries above. The fetch must read their partitions to learn
-    /// more.
+    /// The partitions for which the shard has stopped pushing records. This takes effect after `deliveries`. The fetch
+    /// must read these partitions to get further records, or an error.
     pub ended: Vec<SubscriptionId>,
     charged_bytes: usize,
 }
 
-/// What a shard sends through a feed: the promise of a report, or the report itself.
+/// What a shard sends to a consumer's connection: a [`Report`] with new records, or the announcement that one will
+/// follow.
 enum FeedMessage {
     Announcement(ShardId),
     Report(ShardId, Report),
 }
 
-/// The sending end of a consumer's feed, which all shards share.
+/// The sending end of the queue through which all shards push new records to one consumer's connection.
 pub struct FeedSender {
     pub subscriber: Subscriber,
     messages: queue::Sender<FeedMessage>,
@@ -61,14 +63,14 @@ impl FeedSender {
         self.is_closed.load(Relaxed)
     }
 
-    /// Announces that `shard` will send a report. Fetches wait for it, so the shard must send it without waiting for
-    /// anything.
+    /// Announces that `shard` is about to push a [`Report`]. The consumer's fetch waits for an announced report, so the
+    /// shard must send it without waiting for anything.
     pub fn announce(&self, shard: ShardId) {
         self.messages.send(FeedMessage::Announcement(shard), 0);
     }
 
-    /// Whether the feed's credit probably covers a delivery of this size. If not, this notes the lack, so that the
-    /// connection raises the credit.
+    /// Whether the memory that the consumer has reserved for pushed records (its credit) probably has room for `bytes`
+    /// of records. If not, this sets a flag that makes the connection reserve more.
     pub fn has_room_for(&self, bytes: usize) -> bool {
         let has_room = bytes + DELIVERY_OVERHEAD_BYTES <= self.free_bytes.load(Relaxed);
         if !has_room && bytes < CREDIT_BYTES_MAX {
@@ -77,7 +79,8 @@ impl FeedSender {
         has_room
     }
 
-    /// Adds a delivery to the report. Returns false if the credit does not cover it.
+    /// Adds one partition's new records to `report`, and charges them to the memory that the consumer has reserved for
+    /// pushed records. Returns false, and adds nothing, if that memory has no room.
     pub fn deliver(&self, report: &mut Report, id: SubscriptionId, fetched: Fetched) -> bool {
         let bytes = fetched.held_bytes() + DELIVERY_OVERHEAD_BYTES;
         let is_paid = self.has_room_for(fetched.held_bytes())
@@ -107,7 +110,7 @@ impl FeedSender {
 pub struct Feed {
     sender: Arc<FeedSender>,
     messages: queue::Receiver<FeedMessage>,
-    /// The shards whose announced reports have not arrived.
+    /// The shards that have announced a [`Report`] which has not arrived yet.
     announced: SmallVec<[ShardId; 4]>,
 }
 
@@ -129,7 +132,7 @@ impl Feed {
         &self.sender
     }
 
-    /// Closes the feed, so that no shard begins another subscription for it.
+    /// Marks the feed as closed, so that no shard begins to push the records of another partition through it.
     pub fn close(&self) {
         self.sender.is_closed.store(true, Relaxed);
     }
@@ -138,13 +141,13 @@ impl Feed {
         self.sender.credit_bytes.load(Relaxed)
     }
 
-    /// Whether the credit has run low since the last call.
+    /// Whether the memory for pushed records has run low since the last call.
     pub fn take_has_lacked_credit(&self) -> bool {
         self.sender.has_lacked_credit.swap(false, Relaxed)
     }
 
-    /// Sets the feed's credit to `bytes`, unless deliveries currently use more than that. The caller must have reserved
-    /// the memory.
+    /// Sets the memory that pushed records may take to `bytes`. Does nothing if the queued records already take more.
+    /// The caller must have reserved the memory.
     pub fn resize_credit(&self, bytes: usize) {
         let resized = |free: usize| (free + bytes).checked_sub(self.credit_bytes());
         if self.sender.free_bytes.fetch_update(Relaxed, Relaxed, resized).is_ok() {
@@ -152,15 +155,17 @@ impl Feed {
         }
     }
 
-    /// Waits until `bytes` of records may have arrived, a subscription has ended, or half of the credit is used.
+    /// Waits until shards may have pushed `bytes` of records, a shard has stopped pushing a partition's records, or
+    /// half of the memory for pushed records is used.
     pub async fn until_it_has(&self, bytes: usize) {
-        // Wait for at least a batch header's size, so that reports without records, which weigh 1 each, rarely end the
-        // wait.
+        // Wait for at least the size of a batch header, so that reports without records rarely end the wait. Each of
+        // those counts as one byte.
         self.messages.until_it_weighs(bytes.clamp(HEADER_BYTES, CREDIT_BYTES_MAX)).await;
     }
 
-    /// Takes all reports that have arrived or were announced, joined into one, and calls `on_report` with the shard of
-    /// each. Their credit is freed, so the caller must account for the records' memory from now on.
+    /// Takes the reports that shards have pushed, after waiting for those that are only announced, and joins them into
+    /// one. Calls `on_report` with the shard of each. The records no longer count against the feed's reserved memory,
+    /// so the caller must account for them from now on.
     pub async fn take(&mut self, on_report: impl Fn(ShardId)) -> Report {
         let mut all = Report::default();
         self.take_arrived(&mut all, &on_report);

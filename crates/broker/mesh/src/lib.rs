@@ -59,8 +59,8 @@ pub struct CallGroup<'a> {
     group_waker: Option<Arc<WakeOnLastReply>>,
 }
 
-/// Wakes the caller of a [`CallGroup`] when its last reference is dropped. Each call holds a reference until it is
-/// answered or dropped.
+/// Wakes the executor that made the calls of a [`CallGroup`] when this is dropped. Each call holds an `Arc` of it until
+/// the call is answered or dropped.
 struct WakeOnLastReply {
     inbox: queue::Sender<Envelope>,
 }

@@ -113,7 +113,7 @@ calls! {
         Fetch(ShardFetch) -> Vec<FetchOutcome>,
         /// Reply when the replicas have everything that was acknowledged before the call. False: that is not proven.
         ConfirmReads(ConfirmReads) -> Vec<bool>,
-        /// End subscriptions that the reads of a fetch session have begun.
+        /// Stop pushing the new records of partitions to a fetch session.
         Unsubscribe(Unsubscribe) -> (),
         /// Apply a share session's acknowledgements, and reply when they are stored. One outcome for each part, in order.
         AcknowledgeShares(AcknowledgeShares) -> Vec<Result<(), ShareError>>,
@@ -139,7 +139,7 @@ calls! {
         ListGroups(ListGroups) -> GroupStatuses,
         /// Report the offsets of partitions; `None` for one that this shard does not lead.
         ListEnds(ListEnds) -> Vec<Option<extensions::lag::Ends>>,
-        /// Find where a share group begins in partitions that this shard leads.
+        /// Find the start offsets of a share group in partitions that this shard leads.
         FindStarts(FindStarts) -> Starts,
         /// Find the first record that a consumer would get from each offset on.
         FindNext(FindNext) -> Vec<Option<extensions::lag::Next>>,
@@ -201,7 +201,7 @@ calls! {
         HasRoom(CoreLoad) -> bool,
         /// Close connections that are slow to log in, to make room for new ones, and report the number closed.
         MakeRoom(MakeRoom) -> usize,
-        /// Report what the shard's clients have done since the last such request.
+        /// Report the requests, bytes and records of each of the shard's clients since the last such request.
         TakeTally(TakeTally) -> crate::tally::ShardTally,
         /// Finish what is in flight, flush, write checkpoints, then reply.
         Stop(Stop) -> (),

@@ -38,7 +38,7 @@ impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
         &self.rows
     }
 
-    /// The summed usage of the clients that have no row.
+    /// The summed usage of the clients that were not busy enough to keep a row of their own.
     pub fn others(&self) -> Usage {
         self.others
     }
@@ -57,8 +57,8 @@ impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
     }
 }
 
-/// Keeps the `count` busiest rows, and returns the others. A row is ranked by its largest fraction of the total in any
-/// figure by which an operator can sort.
+/// Keeps the `count` busiest clients in `rows`, and returns the others. A client is ranked by its largest fraction of
+/// the total of produced bytes, consumed bytes, requests or throttled time.
 fn keep_busiest(rows: &mut BTreeMap<Client, Usage>, count: usize) -> Vec<(Client, Usage)> {
     let figures = |it: &Usage| [it.produced_bytes, it.consumed_bytes, it.requests, it.throttled_seconds];
     let mut total = Usage::default();
@@ -66,7 +66,7 @@ fn keep_busiest(rows: &mut BTreeMap<Client, Usage>, count: usize) -> Vec<(Client
     let mut ranked = Vec::from_iter(std::mem::take(rows));
     ranked.sort_by_cached_key(|(_, usage)| {
         let shares = figures(usage).into_iter().zip(figures(&total)).map(|(own, total)| own / total);
-        // `max` ignores the NaN of a total of zero.
+        // A total of zero gives a fraction of NaN, which `f64::max` ignores.
         Reverse(shares.fold(0.0, f64::max).to_bits())
     });
     let rest = ranked.split_off(count.min(ranked.len()));

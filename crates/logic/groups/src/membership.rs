@@ -8,9 +8,7 @@ use std::sync::Arc;
 
 use crate::{ConsumerBeat, Error, Now, Refusal, limits};
 
-/// The member epoch with which a member joins.
 pub(crate) const JOINS: i32 = 0;
-/// The member epoch with which a member leaves.
 pub(crate) const LEAVES: i32 = -1;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,8 +32,8 @@ impl Session {
     }
 }
 
-/// A group's session timeout, from the config that came with its last heartbeat. It applies to the running sessions of
-/// all members, because a dead member sends no heartbeat that could update its own.
+/// A group's session timeout, which each heartbeat updates from the group's config. It is kept for the group and not
+/// for each member, so that a change also applies to a dead member, which sends no more heartbeats.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SessionTimeout(Option<i32>);
 
@@ -45,7 +43,8 @@ impl SessionTimeout {
         self.0.replace(timeout_ms) != Some(timeout_ms)
     }
 
-    /// Returns the timeout. Until the group's first heartbeat that is `longest_ms`, the most that its config could set.
+    /// Returns the timeout, or `longest_ms` if no heartbeat has set one yet. The caller passes the longest timeout that
+    /// the group's config could have.
     pub(crate) fn ms(self, longest_ms: i32) -> i32 {
         self.0.unwrap_or(longest_ms)
     }

@@ -119,7 +119,8 @@ pub struct ShareHeartbeat<'a> {
     pub client_host: &'a str,
     /// The caller has checked that the member may describe them.
     pub topics: Option<Vec<&'a str>>,
-    /// The start offsets that the leaders have chosen for the partitions in [`crate::ShareBeat::withheld`].
+    /// The start offsets that the partitions' leaders have chosen for the group. The broker asks for them when a
+    /// heartbeat's outcome lists partitions in [`crate::ShareBeat::withheld`], and then repeats the heartbeat.
     pub starts: Starts,
 }
 

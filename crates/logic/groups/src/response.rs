@@ -202,8 +202,9 @@ pub struct ConsumerBeat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareBeat {
     pub beat: ConsumerBeat,
-    /// The partitions that the member gets only once a heartbeat brings their start offsets. Topics are identified by
-    /// the ids with which they were created.
+    /// The partitions that were left out of the member's assignment because the group has no start offset for them yet.
+    /// The caller must get those offsets, and repeat the heartbeat with them. Each topic is identified by the id with
+    /// which it was created.
     pub withheld: Vec<PartitionId>,
 }
 

@@ -46,7 +46,7 @@ struct Span {
     lock: Option<Lock>,
 }
 
-/// How the latest delivery of a record has ended. It is not stored.
+/// How the latest delivery of a record has ended. It is kept only in memory, so a new leader does not know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DeliveryEnd {
     /// This leader has got no acknowledgement for the delivery, so the record may have crashed its consumer.

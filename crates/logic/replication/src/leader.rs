@@ -145,16 +145,17 @@ impl Leader {
         self.serves() && self.offsets.high_watermark().0 >= self.epoch_start_offset
     }
 
-    /// Whether this leadership's high watermark is still valid if the same broker leads next with these epochs. A
-    /// broker may miss states of the metadata, so one of the epochs must prove that no other broker has led in between.
+    /// Whether the high watermark stays valid if this broker leads the partition again, with these epochs. That
+    /// requires that no other broker has led in between. This broker may have missed metadata updates, so the leader
+    /// epoch or the partition epoch must be exactly one higher than now.
     pub fn passes_high_watermark_to(&self, leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> bool {
         let is_next =
             leader_epoch.0 - 1 == self.leader_epoch().0 || partition_epoch.0 - 1 == self.isr.partition_epoch().0;
         is_next && self.knows_high_watermark()
     }
 
-    /// Records that the previous leadership has [passed its high watermark](Leader::passes_high_watermark_to) to this
-    /// one.
+    /// Records that this broker also led the partition directly before this leader epoch, and that its high watermark
+    /// is [still valid](Leader::passes_high_watermark_to).
     pub fn keep_high_watermark(&mut self) {
         self.has_kept_high_watermark = true;
     }

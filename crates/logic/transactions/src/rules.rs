@@ -110,14 +110,14 @@ impl Draft {
         Ok(Poll::Ready(()))
     }
 
-    /// Records that the first AddPartitionsToTxn of a transaction was refused, so that the producer can abort it.
-    /// librdkafka then sends an abort, and would treat INVALID_TXN_STATE as fatal. No transaction is opened: Java's
-    /// client sends no abort, so an open transaction would time out and fence it.
+    /// Records that the first AddPartitionsToTxn of a transaction was refused, so that a following abort does not fail
+    /// with INVALID_TXN_STATE. librdkafka sends such an abort, and treats that error as fatal. This opens no
+    /// transaction: the Java client sends no abort, so an open transaction would time out and fence the producer.
     pub(crate) fn refuse_add(&mut self, producer: Producer) -> Verdict<()> {
         match self.state_of(producer)?.status {
             Status::Prepare(Outcome::Commit) => return Ok(Poll::Pending),
-            // The refused request may be a delayed duplicate from the committed transaction, so that one must stay
-            // committed.
+            // Keep the previous transaction committed, and only note the refusal. The refused AddPartitionsToTxn may be
+            // a delayed duplicate from that transaction, and not the start of a new one.
             Status::Complete(Outcome::Commit) if !self.bug_abort_on_refused_add => self.note_refused_add(true),
             Status::Empty | Status::Complete(Outcome::Commit) => self.change(|state| {
                 state.started_ms = state.updated_ms;
@@ -176,12 +176,14 @@ impl Draft {
                     state.is_v2 = false;
                 });
             }
-            // A producer that repeats its EndTxn has begun no other transaction, so forget any refused add.
+            // This is a retry of the last EndTxn, so the producer has begun no new transaction. Any AddPartitionsToTxn
+            // that was refused since was a delayed duplicate, and can be forgotten.
             Status::Prepare(outcome) | Status::Complete(outcome) if outcome == request.outcome => {
                 self.note_refused_add(false)
             }
-            // This abort may be meant for the committed transaction, so it must fail. If it is meant for the
-            // transaction whose add was refused, this error makes the client go on with a new epoch (KIP-360).
+            // Refuse the abort, because it may be meant for the last transaction, which is committed. It may also be
+            // meant for a new transaction whose first AddPartitionsToTxn was refused. For that case, choose an error
+            // from which the client recovers with a new producer epoch (KIP-360).
             Status::Complete(_) if state.has_refused_add => return Err(Error::InvalidProducerIdMapping),
             Status::Empty | Status::Prepare(_) | Status::Complete(_) => return Err(Error::InvalidTxnState),
         }

@@ -24,8 +24,9 @@ struct Budget {
 pub(crate) enum SessionKind {
     Fetch,
     Share,
-    /// Memory that only saves processor time: a fetch session that the client has not asked for, or the credit for
-    /// records that shards push to a consumer's connection.
+    /// Memory that the broker can do without, because it only saves processor time. It holds fetch sessions that the
+    /// broker keeps although the client has not asked for one, and records that shards push to a consumer's connection
+    /// ahead of its next fetch.
     Optional,
 }
 

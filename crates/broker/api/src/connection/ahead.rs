@@ -45,7 +45,8 @@ pub(super) async fn respond(
         responses.on_passed();
     }
     let start_others = async {
-        // `passed` counts the oldest request too, which is no longer in the queue. Hence the `- 1`.
+        // Subtract 1 to get an index into the queue: the count includes the oldest request, which the writer has
+        // already taken out of the queue.
         while run_turn(broker, connection, responses.passed() - 1).await {
             responses.on_passed();
             broker.rt.yield_if_needed().await;

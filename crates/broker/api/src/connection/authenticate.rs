@@ -88,12 +88,12 @@ async fn log_in(
         let (frame, held) = read_body(newcomer, frames, bytes).await?;
         let timeout_pause = newcomer.pause_timeout();
         let answered = async { Some(respond(broker, session, sasl, frame).await) };
-        // Notice a client that disconnects while it waits, so that its connection slot is freed and its queued job does
-        // not delay other logins.
+        // Stop working on the login if the client disconnects while it waits for the answer. The connection then no
+        // longer counts against the limits, and its queued check of the credentials does not delay other logins.
         let abandoned = async {
             frames.until_ended(SMALL_REQUEST_BYTES_MAX).await;
-            // After a wrong password, wait out the delay even so. Otherwise a client could guess passwords faster by
-            // reconnecting.
+            // After a wrong password, keep the connection for the whole delay of a failed login, even though the client
+            // has left. Otherwise a client could guess passwords faster by reconnecting.
             if session.login.was_rejected() { pending().await } else { None }
         };
         let (response, close_after) = or(answered, abandoned).await.ok_or_else(client_left)??;

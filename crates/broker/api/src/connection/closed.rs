@@ -50,7 +50,8 @@ impl CloseCause {
     /// connection.
     fn reason(&self) -> Option<CloseReason> {
         Some(match self {
-            // An I/O error is the network's doing, except for `InvalidData`, with which TLS reports a bad record.
+            // Do not count I/O errors, because the client or the network causes them. The exception is `InvalidData`,
+            // with which TLS reports an invalid record from the client.
             CloseCause::Frame(FrameError::Io(error)) if error.kind() != ErrorKind::InvalidData => return None,
             CloseCause::Frame(FrameError::Io(_) | FrameError::Negative(_))
             | CloseCause::OtherProtocol(_)
@@ -83,7 +84,8 @@ impl Connection {
         self.end();
     }
 
-    /// Counts and logs why the connection is closed. Uses debug level unless the operator or the client's owner can act.
+    /// Counts the reason for the close in the metrics, and logs it. The log line has debug level, unless the reason is
+    /// something that an operator or the client's developer can fix.
     pub(super) fn on_closed(&self, broker: &Broker, why: &CloseCause) {
         if !self.is_closing.replace(true)
             && let Some(reason) = why.reason()

@@ -24,40 +24,45 @@ use crate::broker::Broker;
 /// The time that a client gets for each step of its login. The limit is not on the whole login, because a machine that
 /// starts thousands of clients is slow but makes progress.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
-/// A connection that has kept the broker waiting this long during its login may be closed, if another client needs its
-/// slot or its memory.
+/// A connection that has kept the broker waiting this long during its login may be closed. That happens only if another
+/// client needs its memory, or its place under a limit on the number of connections.
 const STALLED_DELAY: Duration = Duration::from_secs(1);
-/// At most this many connections that are logging in are safe from being closed for a new client. The slowest beyond
-/// that number are closed however short their delay, or else a fast flood could hold all connection slots.
+/// Only this many connections may be logging in and be protected by [`STALLED_DELAY`]. If there are more when a limit
+/// on connections is reached, the slowest are closed even if they have not stalled. Otherwise a fast flood of new
+/// connections could keep all other clients out.
 const PROTECTED_MAX: usize = 1024;
 /// The most connections that one call of `make_room` closes. Closing several at once saves a search for each new
 /// connection during a flood.
 const DISPLACED_MAX: usize = 64;
-/// How many times a login's clock may be paused while the client waits for the broker. Further waits count against the
-/// client, which could otherwise restart its step's timeout with every byte.
+/// How many times the timeout of one login may be paused, and restarted, because the client waits for the broker.
+/// Without a limit, a client could restart its timeout forever by sending one byte at a time.
 const TIMEOUT_PAUSES_MAX: usize = 16;
-/// How many new TLS handshakes may be queued for the helper threads. Logins that have begun wait only behind these, so
-/// in a storm they finish one after another, instead of all running into their clients' timeouts together.
+/// How many new TLS handshakes may be queued for the helper threads at once. The limit keeps that queue short for the
+/// later steps of logins that have begun. When many clients connect at once, logins then finish one after another,
+/// instead of all timing out together.
 const NEW_HANDSHAKES_MAX: usize = 16;
 /// The shard's memory for handshakes and login requests that do not fit the buffer of their connection.
 const LARGE_BYTES_MAX: usize = 4 << 20;
-/// The memory that a large TLS handshake reserves, which is the most that it can need. If reservations grew step by
-/// step, their holders could deadlock.
+/// The memory that a TLS handshake reserves once it outgrows its connection's buffer. This is the most that any
+/// handshake can need. If handshakes reserved memory piece by piece, they could deadlock, each waiting for its next
+/// piece.
 const LARGE_HANDSHAKE_BYTES: usize = 104 << 10;
 /// How often a large login message that waits for memory checks again.
 const RESERVE_RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
+/// Identifies a connection among the [`Newcomers`]. A later connection has a higher number.
+type ArrivalNumber = u64;
+
 /// The connections of one shard that have not finished their TLS handshake and SASL login.
 pub(super) struct Newcomers {
-    /// The connections, keyed by a number that rises with each arrival.
-    entries: RefCell<BTreeMap<u64, Rc<Entry>>>,
-    arrivals: Cell<u64>,
+    entries: RefCell<BTreeMap<ArrivalNumber, Rc<Entry>>>,
+    arrivals: Cell<ArrivalNumber>,
     new_handshakes: Budget,
-    /// The sizes of the large messages that have reserved memory and are still arriving, keyed like `entries`.
-    incomplete_messages: RefCell<BTreeMap<u64, usize>>,
+    /// The size of each large login message that has reserved memory and has not fully arrived.
+    incomplete_messages: RefCell<BTreeMap<ArrivalNumber, usize>>,
     large_bytes: Budget,
-    /// A lock that lets only one large message at a time wait for memory, so that those queued behind it close no
-    /// connections.
+    /// Lets only one large login message at a time wait for memory. Only the holder of this lock may close stalled
+    /// connections to free their memory.
     large_message_lock: Budget,
 }
 
@@ -73,11 +78,11 @@ struct Entry {
 pub(super) struct Newcomer<'a> {
     broker: &'a Broker,
     all: &'a Newcomers,
-    number: u64,
+    number: ArrivalNumber,
     entry: Rc<Entry>,
     timeout_pauses: Cell<usize>,
-    /// The connection's delay (the time for which the broker has waited for it) when it last completed a step of its
-    /// login.
+    /// The total time for which the broker had waited for the client when the client last completed a step of its
+    /// login. The timeout of the next step counts from this value.
     delay_at_step: Cell<Duration>,
 }
 
@@ -138,9 +143,10 @@ impl Newcomers {
         delays.len()
     }
 
-    /// Chooses the connection to close for its memory: the one with the largest incomplete message for which the broker
-    /// is waiting, and the oldest among equals. So a token of the usual size is the last to be chosen.
-    fn largest_stalled_message(&self) -> Option<u64> {
+    /// Chooses the connection to close when memory for login messages is short. Among the connections for whose bytes
+    /// the broker waits, that is the one with the largest incomplete message, and the oldest among equals. Clients with
+    /// a SASL token of the usual size are therefore closed last.
+    fn largest_stalled_message(&self) -> Option<ArrivalNumber> {
         let entries = self.entries.borrow();
         let awaits_client = |number| entries.get(number).is_none_or(|entry| entry.paused_since.get().is_none());
         let incomplete_messages = self.incomplete_messages.borrow();
@@ -148,7 +154,7 @@ impl Newcomers {
         stalled.max_by_key(|(_, bytes)| **bytes).map(|(number, _)| *number)
     }
 
-    fn displace(&self, broker: &Broker, number: u64, needed: &'static str) {
+    fn displace(&self, broker: &Broker, number: ArrivalNumber, needed: &'static str) {
         self.incomplete_messages.borrow_mut().remove(&number);
         if let Some(entry) = self.entries.borrow_mut().remove(&number) {
             entry.connection.close(broker, &CloseCause::Displaced(needed));
@@ -180,11 +186,12 @@ impl Newcomer<'_> {
         TimeoutPause(self)
     }
 
-    /// Waits until a step of the TLS handshake may be computed. The caller keeps the result during the step.
+    /// Waits until the broker has the memory and the room in its queue to compute a step of the TLS handshake. The
+    /// caller keeps both guards during the step: one pauses the login's timeout, and the other counts a new handshake
+    /// as queued.
     pub(super) async fn admit_step(&self, step: Step) -> (TimeoutPause<'_>, Option<Permit>) {
         let pause = self.pause_timeout();
-        // The memory that is reckoned for each connection covers TLS buffers up to this size. Larger ones need a
-        // reservation.
+        // Reserve memory only if the TLS buffers outgrow the fixed amount that the broker budgets for every connection.
         if step.buffer_bytes > limits::CONNECTION_BYTES
             && !self.all.incomplete_messages.borrow().contains_key(&self.number)
         {
@@ -202,12 +209,12 @@ impl Newcomer<'_> {
         self.all.large_bytes.acquire(bytes).await
     }
 
-    /// Reserves `bytes` for a large message that is still arriving, and closes stalled connections if that takes too
-    /// long. Returns the lock that keeps other large messages waiting.
+    /// Reserves `bytes` for a large login message that is still arriving. If no memory becomes free within
+    /// [`STALLED_DELAY`], this closes stalled connections that hold some. Returns the guard of `large_message_lock`.
     async fn reserve(&self, bytes: usize) -> Permit {
         let Newcomer { broker, all, .. } = self;
-        // The deadline counts from now, and not anew for each connection that holds memory. Otherwise a queue of silent
-        // clients would add up their delays.
+        // Wait this delay only once, however many connections must be closed to free the memory. With a new delay for
+        // each of them, many silent clients could hold up this login for a long time.
         let displace_from = broker.rt.now().after(STALLED_DELAY);
         let turn = all.large_message_lock.acquire(1).await;
         let others_max = LARGE_BYTES_MAX.saturating_sub(bytes);
@@ -216,8 +223,8 @@ impl Newcomer<'_> {
                 broker.rt.sleep(RESERVE_RETRY_INTERVAL).await;
                 continue;
             };
-            // Let the chosen connection's task run first: it may only have yielded, with the next bytes already in its
-            // socket.
+            // Yield before closing the chosen connection, and then check again. The connection may only look stalled
+            // because its task has not yet read bytes that are already in its socket.
             broker.rt.yield_now().await;
             if all.largest_stalled_message() == Some(number) {
                 all.displace(broker, number, "memory");

@@ -39,7 +39,8 @@ pub(super) async fn admit(
     if !session.throttle.applies() {
         return Ok(true);
     }
-    // Record the client id before waiting, so that the pause counts for this client even if this is its first request.
+    // Record the client id before waiting for the quota. The usage statistics then attribute the wait to the right
+    // client id, even on the connection's first request.
     shard_usage.on_client_id(&broker.rt, session, client_id);
     // Boxed to keep the future small for connections without a quota.
     Ok(Box::pin(wait(connection, frames, Arrival { broker, session, key, version, bytes })).await)
@@ -52,8 +53,9 @@ async fn wait(connection: &Connection, frames: &mut FrameReader, arrival: Arriva
     }
     let admitted = async {
         if arrival.goes_alone() && crate::may_overlap(arrival.key) {
-            // Wait only until the earlier requests let the next one start. By then they have done most of their work,
-            // and were charged for it.
+            // Wait only until the connection's earlier requests allow the next one to start, and not for their
+            // responses. By then those requests have done most of their work, and the quota has been charged for that
+            // work.
             connection.responses.all_passed().await;
         } else if arrival.goes_alone() {
             connection.responses.all_written().await;

@@ -45,9 +45,9 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Drops the unanswered requests. Those that other shards have yet to store keep their memory until they are
-    /// stored:
-    /// otherwise a client could escape the budget by reconnecting. Returns whether the connection could go on elsewhere.
+    /// Drops the unanswered requests. A request whose data other shards have yet to store keeps its memory until the
+    /// data is stored, or else a client could escape the memory budget by reconnecting. Returns whether all requests
+    /// were answered, so that the connection may move to another shard.
     pub(super) fn close(self) -> bool {
         let unanswered = self.next.into_iter().chain(self.connection.responses.close());
         for mut request in unanswered.filter(|it| it.pending.has_own_memory()) {

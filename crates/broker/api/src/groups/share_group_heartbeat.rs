@@ -34,8 +34,8 @@ async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest)
     check_share_level(broker)?;
     let read_config = || broker.config.broker.share_config(broker.image().group_configs(&request.group_id));
     let ShareBeat { beat, withheld } = send(context, request.clone(), read_config(), Starts::new()).await?;
-    // Wait for the latest metadata. An application may set `earliest` through another broker and join at once, and a
-    // start offset that follows the outdated config would skip records.
+    // Wait for the latest metadata before choosing start offsets. An application may set the group's offset reset to
+    // `earliest` through another broker, and join at once. With the outdated config, the group would skip records.
     if withheld.is_empty() || !broker.shard.cx.await_current().await {
         return Ok(beat);
     }
@@ -45,7 +45,8 @@ async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest)
     if starts.is_empty() {
         return Ok(beat);
     }
-    // Repeat a join as an ordinary heartbeat. A second join would bring back a member that has left meanwhile.
+    // Send the heartbeat again with the start offsets, but not as a join (epoch 0). A second join would bring back a
+    // member that has left in the meantime.
     if request.member_epoch == 0 {
         request.member_epoch = beat.member_epoch;
     }

@@ -93,9 +93,9 @@ fn session(context: &RequestContext, request: &ShareFetchRequest) -> Result<Box<
     Ok(session)
 }
 
-/// Returns the partitions that the request removes from its session. A request may both list and forget a partition.
-/// With acknowledgements, those are its last ones, and it is removed. Without any, it stays: librdkafka sends that when
-/// a deleted topic returns with the same id.
+/// Returns the partitions that the request removes from its share session. A request may name a partition both among
+/// its topics and among its forgotten topics. If it has acknowledgements for that partition, the partition is removed.
+/// If it has none, the partition stays: librdkafka sends such a request when a deleted topic returns with the same id.
 fn forgotten(request: &ShareFetchRequest) -> BTreeSet<Key> {
     let topics = request.forgotten_topics_data.iter();
     let mut keys = BTreeSet::from_iter(topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))));

@@ -83,8 +83,8 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
         false => code,
     };
     let reply = broker.ask(broker.shard_of(partition), call);
-    // Let the connection's next request start only once this commit is applied. It could otherwise overtake the commit,
-    // which may wait for the transaction's coordinator.
+    // Let the connection's next request start only once the group coordinator has applied this commit. The commit may
+    // first have to wait for the transaction coordinator, and the next request could overtake it meanwhile.
     if applied.await.is_ok() {
         context.pass_turn();
     }

@@ -165,8 +165,8 @@ pub struct Fetched {
     pub unread: Option<Unread>,
     /// The records are on their way from the store. Their arrival wakes the fetch.
     pub is_loading: bool,
-    /// Whether the replica is a follower that is behind its leader. Each fetch must then read the partition again,
-    /// because a subscription would not learn when such a follower stops serving consumers.
+    /// Whether the replica is a follower that is behind its leader. Such a follower may stop serving consumers, which
+    /// only a read would notice. So each fetch must read the partition again, instead of waiting for pushed records.
     pub is_behind: bool,
     /// The partition's metrics, in which the records are counted once they are sent.
     pub metrics: Option<Arc<PartitionMetrics>>,

@@ -55,7 +55,8 @@ impl Acquired {
     }
 }
 
-/// Estimates the bytes that wait for the group in these partitions, and locks nothing.
+/// Asks a shard to estimate the bytes of the records that a share group could acquire in these partitions. No record is
+/// locked.
 pub struct MeasureShares {
     pub session: ShareSession,
     pub partitions: Vec<PartitionId>,

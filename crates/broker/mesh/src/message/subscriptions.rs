@@ -15,26 +15,28 @@ pub struct Subscriber(pub ShardId, pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub usize);
 
-/// Identifies one subscription to a partition. It differs from earlier subscriptions of the same slot, whose reports
-/// may still be on their way.
+/// Identifies one subscription, under which a shard pushes a partition's new records to a fetch session. A later
+/// subscription to the same partition has another id, so the session can ignore records that still arrive for an
+/// earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SubscriptionId {
     pub slot: Slot,
-    /// The serial number, within its session, of the read that has begun the subscription.
+    /// The serial number of the read request that created the subscription. Each fetch session numbers its read
+    /// requests to the shards.
     pub read_number: u64,
 }
 
-/// Asks a shard, along with a read, to push later records through `feed`. It ends the slots' earlier subscriptions, and
-/// begins a new one for each partition that is read to the end of its log.
+/// The part of a read request that asks the shard to push later records through `feed`. The shard does so for each
+/// partition that the request reads to the end of its log. Any earlier subscription for one of the `slots` ends.
 pub struct Subscribe {
     pub feed: Arc<FeedSender>,
     pub read_number: u64,
-    /// The slot of each partition of the read, in the same order.
+    /// For each partition of the read request, in that order, its index in the table of the fetch session.
     pub slots: SmallVec<[Slot; 2]>,
 }
 
 pub struct Unsubscribe {
     pub subscriber: Subscriber,
-    /// The slots whose subscriptions end. `None` means all, because the session has ended.
+    /// The partitions whose records the shard must stop pushing. `None` means all, because the fetch session has ended.
     pub slots: Option<Vec<Slot>>,
 }

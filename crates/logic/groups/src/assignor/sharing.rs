@@ -26,7 +26,8 @@ pub(crate) fn assign(members: &[Member], partition_counts: &BTreeMap<TopicId, i3
     for pool in shared {
         let mut pool_members =
             Vec::from_iter(pool.subscribers.iter().map(|&at| PoolMember::new(at, &members[at], &pool.topics)));
-        // Members with the fewest previous partitions choose first, so that they can keep one.
+        // Members that had the fewest partitions choose first, because they have the fewest chances to keep one of
+        // their previous partitions.
         pool_members.sort_by_key(|pool_member| (pool_member.owned.len(), members[pool_member.at].id));
         assign_pool(&pool.topics, &mut pool_members);
         for pool_member in pool_members {
@@ -38,7 +39,7 @@ pub(crate) fn assign(members: &[Member], partition_counts: &BTreeMap<TopicId, i3
     assignments
 }
 
-/// A member of a share group, with its partitions in one pool of topics.
+/// A member of a share group, with its partitions in one set of topics that have the same subscribers.
 struct PoolMember {
     /// The member's index in the group.
     at: usize,
@@ -71,7 +72,8 @@ impl PoolMember {
     }
 }
 
-/// Gives every member a first partition, and then fills the remaining vacancies with second ones.
+/// Assigns the partitions of `topics` so that each has equally many members. Every member gets one partition, and some
+/// get a second one if partitions still lack members.
 fn assign_pool(topics: &[(TopicId, i32)], pool_members: &mut [PoolMember]) {
     let partitions = topics.iter().flat_map(|&(topic, count)| (0..count).map(move |index| (topic, index)));
     let members_each = pool_members.len().div_ceil(partitions.clone().count());
@@ -92,8 +94,8 @@ fn assign_pool(topics: &[(TopicId, i32)], pool_members: &mut [PoolMember]) {
     }
 }
 
-/// Lists each partition once for each member that it still needs. The vacancies that a previous owner could fill come
-/// last.
+/// Lists each partition once for each member that it still needs. Entries that could go to a member which had the
+/// partition before come last, so that they stay free for that member.
 fn unclaimed_first(vacancies: &Vacancies, pool_members: &[PoolMember]) -> Vec<Partition> {
     let mut unclaimed = vacancies.clone();
     let mut claimed = Vec::new();

@@ -105,9 +105,9 @@ impl Groups {
         effects.answer_after(ticket, Response::DescribeShareOffsets(progress), self.shown_at(None));
     }
 
-    /// Sets start offsets of an empty share group, which is created if necessary. Topics are identified by the ids with
-    /// which they were created. `starts` has the same offsets with the leader epochs of their logs, for the partitions
-    /// whose leaders have answered.
+    /// Sets the start offsets of a share group without members to `offsets`, and creates the group if necessary. Each
+    /// topic is identified by the id with which it was created. For each partition whose leader has answered, `starts`
+    /// has the same offset together with the leader epochs of the leader's log.
     pub fn alter_share_offsets(
         &mut self,
         ticket: Ticket,

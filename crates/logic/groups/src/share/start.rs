@@ -17,8 +17,9 @@ use crate::record::share::{Change, PartitionState};
 use crate::{Record, ShareHeartbeat, limits};
 
 impl Group {
-    /// Plans the records for the start offsets that the heartbeat brings. Then removes the partitions that still lack a
-    /// start offset from the member's `target` assignment, and returns them.
+    /// Removes the partitions for which the group has no start offset yet from the member's `target` assignment, and
+    /// returns them. The start offsets in `request` count as known, and log records that store them are added to
+    /// `around`.
     pub(super) fn withhold_unstarted(
         &self,
         around: &mut Surroundings<'_>,
@@ -47,14 +48,14 @@ impl Group {
         withheld
     }
 
-    /// Whether the group still needs a start offset for this partition. A partition that was added after the group
-    /// counted its topic's partitions needs none, because it starts at 0.
+    /// Whether the group still needs a start offset for this partition. A partition that was added to its topic after
+    /// the group began to use that topic needs none, because the group reads it from offset 0.
     fn lacks_start(&self, id: PartitionId) -> bool {
         self.counts(id.topic_id).is_none() || self.partition_state(id).is_some_and(|state| state.progress.is_none())
     }
 
-    /// Adds records for as many of `starts` as fit into one batch. Returns the partitions that need not wait any
-    /// longer.
+    /// Adds log records that store the start offsets in `starts`, as many as fit into one batch. Returns the partitions
+    /// that may now be assigned to members.
     fn plan_starts(&self, starts: &Starts, records: &mut Vec<Record>) -> BTreeSet<PartitionId> {
         let size = |record: &Record| record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
         let mut bytes: usize = records.iter().map(size).sum();
@@ -65,8 +66,9 @@ impl Group {
                 if bytes >= limits::SHARE_BATCH_BYTES || !is_sound(progress) {
                     continue;
                 }
-                // Raising the leader epoch fences earlier leaders, which would lower the start offset to fit their
-                // shorter logs.
+                // Store the leader epoch in which the start offset was chosen, to fence the partition's earlier
+                // leaders. An earlier leader may have a shorter log, and would lower the start offset to the end of
+                // that log.
                 let leader_epoch = before.leader_epoch.max(progress.leader_epoch());
                 let state = PartitionState { leader_epoch, progress: Some(progress.clone().into()), ..before };
                 let record = Change::Partition(id, Some(state)).write(&self.id);

@@ -52,7 +52,7 @@ impl CountsByBroker {
 }
 
 impl Image {
-    /// Of all topics that are not hidden.
+    /// The numbers of leaders and replicas on each broker, over all topics that are not deleted.
     pub(crate) fn broker_counts(&self) -> &CountsByBroker {
         &self.broker_counts
     }

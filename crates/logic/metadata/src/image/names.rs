@@ -13,17 +13,20 @@ use model::{Id, LeaderEpoch, TopicId, level};
 
 use super::{Image, Topic};
 
-/// The number of epoch floors. An epoch floor is the lowest leader epoch for the next topic of a name. Names are hashed
-/// onto the floors, so none is ever forgotten, and a collision only makes a topic begin higher.
+/// The number of epoch floors. An epoch floor is the lowest leader epoch with which a new topic may begin if it reuses
+/// the name of a deleted one. Topic names are hashed to this fixed number of floors, so that no floor ever has to be
+/// evicted. A collision is harmless: a topic only begins with a higher leader epoch.
 const FLOORS: i32 = 1 << 16;
 /// The elections that a hidden topic can have before it reaches the leader epochs of its successor.
 const EPOCHS_RESERVED: i32 = 100;
-/// The highest epoch floor, which leaves room for later elections and recoveries.
+/// The limit for the first leader epoch of a topic that reuses a name. The epochs above it are left for the topic's
+/// elections and recoveries.
 const FLOOR_MAX: i32 = i32::MAX / 2;
 /// A topic remembers the skipped epochs of this many undeletions.
 const UNDELETIONS_KEPT: usize = 16;
 
-/// The leader epochs and ids that a topic has had under its names.
+/// What a topic remembers of its creation and its undeletions: its first leader epoch, the leader epochs that it has
+/// skipped, and the further ids under which clients have seen it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Listing {
     /// The leader epoch with which the topic was created or last undeleted. Added partitions begin with it too.
@@ -100,8 +103,8 @@ impl Image {
         self.epoch_floors.get(&floor_of(name)).copied().unwrap_or(0)
     }
 
-    /// Sets the epoch floors for the topics that were deleted, and kept for undeletion, before the upgrade to
-    /// [`level::SUCCESSORS`].
+    /// Calls [`Self::raise_epoch_floor`] for each deleted topic that is kept for undeletion. This is needed at the
+    /// upgrade to [`level::SUCCESSORS`], because deletions before that level have raised no floor.
     pub(super) fn raise_floors_of_hidden_topics(&mut self) {
         Vec::from_iter(self.hidden_topics().cloned()).iter().for_each(|topic| self.raise_epoch_floor(topic));
     }
@@ -115,7 +118,8 @@ impl Image {
     }
 }
 
-/// The index of the epoch floor that `name` uses. Snapshots store floors by this index, so the hash must never change.
+/// Hashes a topic name to the index of its epoch floor, the lowest leader epoch for a new topic of that name. Snapshots
+/// store floors by this index, so the hash must never change.
 fn floor_of(name: &str) -> i32 {
     model::coordinator::partition_for(name, FLOORS)
 }

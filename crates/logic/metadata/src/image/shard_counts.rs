@@ -14,8 +14,8 @@ use model::{BrokerId, PartitionId};
 use super::balance::PartitionCounts;
 use super::{Broker, Image, Partition, ShardMap, Topic};
 
-/// Partitions are counted only for brokers whose number of shards is in this range. A single shard leaves no choice,
-/// and no broker starts with more.
+/// Partitions are counted by shard only for brokers whose number of shards is in this range. With a single shard there
+/// is nothing to balance, and a broker with more shards than the maximum cannot start.
 const COUNTED_SHARDS: RangeInclusive<u32> = 2..=1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,7 +74,8 @@ impl Image {
         &self.shard_counts
     }
 
-    /// Counts all partitions again if brokers have come or gone, or have other shards now.
+    /// Recomputes the numbers of leaders and replicas on each shard, if brokers were added or removed, or if a broker's
+    /// mapping of partitions to shards has changed.
     pub(super) fn recount_shards(&mut self) {
         let empty = CountsByShard::new(self.brokers.values());
         let maps = |counts: &CountsByShard| Vec::from_iter(counts.0.iter().map(|(id, broker)| (*id, broker.map)));

@@ -24,7 +24,8 @@ use super::{Broker, Image, Partition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardMap {
     shards: u64,
-    /// The stride for partitions that have none of their own: see [`Broker::default_stride`].
+    /// The stride for partitions that have none stored: see [`Broker::default_stride`]. A partition's stride is the
+    /// number of brokers that took turns to lead when it was created.
     default_stride: u32,
 }
 
@@ -44,8 +45,9 @@ impl ShardMap {
         self.with_stride(id, partition.map_or(0, |partition| partition.stride))
     }
 
-    /// Returns `id`, followed by ids that differ from it in a few of its random bits. On a broker with up to `shards`
-    /// shards, every shard is the first shard of at least one of them.
+    /// Returns candidates for a new topic's id: `id` itself, and then ids that differ from it in a few of its random
+    /// bits. For every shard of a broker with up to `shards` shards, at least one candidate puts partition 0 on that
+    /// shard.
     pub(crate) fn variants(id: TopicId, shards: u16) -> impl Iterator<Item = TopicId> {
         let (high, low) = id.0.as_u64_pair();
         (0..u64::from(shards).next_power_of_two())

@@ -18,20 +18,21 @@ pub struct Demand {
     pub mode: AcquireMode,
     /// The most records that the client has asked for.
     pub records_max: usize,
-    /// The most records that the broker allows, in both acquire modes.
+    /// The most records that the broker lets this fetch lock. Unlike `records_max`, it is a strict limit even in the
+    /// batch-optimized acquire mode.
     pub allowance: usize,
     /// Whether the response has no records of other partitions so far.
     pub is_first: bool,
 }
 
-/// What one fetch gets from a queue, in one read or several.
+/// The records that one share fetch has locked in one partition, over one or more reads of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
     /// The locked records, in the order of their offsets.
     pub deliveries: Vec<Delivery>,
     records: usize,
-    /// How the grant's records must be kept apart from others, if they keep failing. The first record decides this and
-    /// `suspects_max`.
+    /// Set if the locked records have failed so often that they are delivered apart from others. The first locked
+    /// record decides this field and `suspects_max`.
     suspicion: Option<Suspicion>,
     suspects_max: usize,
 }
@@ -41,7 +42,8 @@ impl Grant {
         self.records
     }
 
-    /// Whether the response must get no records of other partitions.
+    /// Whether the share fetch's response must have no records of other partitions, because a locked record has failed
+    /// so often that it may be a poison record.
     pub fn is_alone(&self) -> bool {
         self.suspicion.is_some_and(|it| it.is_alone)
     }
@@ -52,7 +54,8 @@ impl Grant {
 }
 
 impl Queue {
-    /// The first offset that can be locked; `None`: all locks are taken.
+    /// The first offset that a share fetch can lock; `None` if no record awaits redelivery and the limit on locked
+    /// records is reached.
     pub fn next_offset(&self) -> Option<i64> {
         self.available_from(i64::MIN, self.free_locks()).next().map(|span| span.offsets.start)
     }
@@ -69,8 +72,9 @@ impl Queue {
         self.available_from(i64::MIN, self.free_locks()).map(below_end).sum()
     }
 
-    /// Locks records among the offsets in `read`, and adds them to `grant`. `batches` are the offsets of those batches
-    /// in `read` that consumers may get, in order. The other offsets of `read` are finished without a delivery.
+    /// Locks available records in the offset range `read`, which was just read from the log, and adds them to `grant`.
+    /// `batches` has the offset ranges of the batches in `read` that consumers may get, in order. Offsets of `read`
+    /// outside those batches are marked as finished, and are never delivered.
     pub fn acquire(
         &mut self,
         now: Monotonic,
@@ -119,7 +123,8 @@ impl Queue {
         self.normalize();
     }
 
-    /// How many records like those of `next` the grant can still take from one batch.
+    /// How many more records of one batch may be added to `grant`, if they have failed as often and in the same way as
+    /// those of `next`.
     fn room(&self, demand: Demand, grant: &Grant, next: &Span) -> usize {
         let wanted = demand.records_max.min(demand.allowance).saturating_sub(grant.records);
         let suspicion = self.suspicion(next);
@@ -143,8 +148,9 @@ impl Queue {
         self.config.locks_max.saturating_sub(self.unfinished())
     }
 
-    /// The spans from offset `from` on that can be locked: released records, and then up to `free_locks` new offsets.
-    /// New offsets are offered only if none before them would be skipped.
+    /// The ranges of records from offset `from` on that can be locked. Unlocked records that were delivered before come
+    /// first. Up to `free_locks` records that were never delivered follow, unless `from` lies beyond the first of
+    /// those, which would leave a gap.
     fn available_from(&self, from: i64, free_locks: usize) -> impl Iterator<Item = Span> {
         let released = self.spans[self.index_of(from)..].iter().filter(|span| span.lock.is_none());
         let new = self.end_offset..self.end_offset.saturating_add(free_locks as i64);

@@ -13,26 +13,28 @@
 use super::{DeliveryEnd, Lock, Queue, Span};
 use crate::Verdict;
 
-/// A released record is delivered apart from others only after at least this many deliveries. Otherwise, with a
-/// delivery limit of 2, every retry would take a poll of its own.
+/// A record that a consumer has released is treated as a possible poison record, and delivered apart from others, only
+/// after this many deliveries. Otherwise, with a delivery limit of 2, each record's first retry would take a poll of
+/// its own.
 const RELEASED_DELIVERIES_MIN: u16 = 2;
 
-/// How records that keep failing are kept apart from others. One fetch gets only records with the same suspicion from a
-/// queue.
+/// How strictly records that keep failing, and so may be poison records, are delivered apart from others. All records
+/// that one fetch gets from a partition have the same value of this type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Suspicion {
-    /// How many times the number of such records in one fetch is halved, down to a single record.
+    /// How many times the number of suspected records that one fetch may get is halved. The fetch always gets at least
+    /// one.
     pub(super) halvings: u32,
-    /// Whether the response must also have no records of other partitions.
+    /// Whether a response with the suspected records must have no records of other partitions.
     pub(super) is_alone: bool,
 }
 
 /// What acknowledgements have shown about whether the group's consumers fail single records or whole polls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ConsumerBehavior {
-    /// Identifies the fetch whose record was released last.
+    /// The lock of the record that was released last. Records of the same fetch have equal locks.
     released: Option<Lock>,
-    /// Identifies the fetch whose record was accepted last.
+    /// The lock of the record that was accepted last.
     accepted: Option<Lock>,
     /// Whether consumers seem to succeed or fail for each record separately. It is set when one releases a record and
     /// then accepts another of the same fetch. It is cleared when one releases new records without accepting any,

@@ -28,14 +28,15 @@ pub(super) enum Failure {
 /// The records and errors that a fetch has gathered for its response so far.
 #[derive(Default)]
 pub(super) struct Draft {
-    /// The outcome of each partition that was read or has changed, in the order in which they first got one.
+    /// The records or the error of each partition that was read or has had records pushed, in the order in which the
+    /// partitions were first added.
     outcomes: SmallVec<[(Slot, Outcome); 1]>,
     /// For each partition, the index of its entry in `outcomes`.
     indexes: BTreeMap<Slot, usize>,
-    /// The size of all outcomes in the response.
+    /// The bytes that the gathered records and their aborted transactions take in the response.
     bytes: usize,
-    /// The bytes that the response may have, and the memory permit for them. Reads on other shards share the permit,
-    /// because they go on even if the client leaves.
+    /// The size up to which the response may grow, and the memory permit for that size. Each read on another shard
+    /// holds a reference to the permit, because the read keeps using memory even if the client disconnects.
     grant: Option<(usize, Rc<Permit>)>,
 }
 
@@ -102,7 +103,7 @@ impl Draft {
         Rc::into_inner(self.grant.take()?.1)
     }
 
-    /// Releases the part of the reserved memory that the gathered records do not need.
+    /// Resizes the reserved memory to what the gathered records really take.
     pub(super) fn settle(&mut self, broker: &Broker) {
         if broker.config.injected.keep_fetched_memory {
             std::mem::forget(self.grant.clone());

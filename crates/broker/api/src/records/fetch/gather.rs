@@ -40,8 +40,8 @@ pub(super) async fn gather(
 ) -> Result<Draft, Stopping> {
     let FetchSession { partitions, subscriptions, .. } = session;
     if terms.is_safe {
-        // Under the read policy `safe`, every partition is read, because a replica must also confirm that it has
-        // nothing new.
+        // Under the read policy `safe`, a replica must confirm that it is up to date for every fetch, even if it has no
+        // new records. So ask the shards for all partitions, instead of relying on pushed records.
         partitions.make_all_due();
     }
     let mut gathering = Gathering { context, terms, partitions, subscriptions, draft: Draft::default(), proven: None };
@@ -109,7 +109,8 @@ impl Gathering<'_> {
         self.partitions[slot].wanted.bytes_max.saturating_sub(used)
     }
 
-    /// Appends the result of a read, or records that a shard has pushed, to what the draft has of the partition.
+    /// Appends `outcome` to the partition's records in the unfinished response. The outcome is the result of a read, or
+    /// has records that a shard has pushed.
     pub(super) fn add(&mut self, id: SubscriptionId, outcome: Outcome) {
         let offset = self.partitions[id.slot].wanted.offset;
         let isolation = self.terms.reader.isolation;
@@ -131,7 +132,7 @@ impl Gathering<'_> {
         std::mem::take(&mut self.draft).outcomes().iter().for_each(|(slot, _)| self.partitions.make_due(*slot));
     }
 
-    /// The number of bytes for which the fetch must still wait; `None`: it must be answered now.
+    /// How many more bytes of records the fetch must wait for; `None` if the fetch must be answered now.
     fn missing_bytes(&self) -> Option<usize> {
         let Terms { reader, bytes_min, bytes_max, deadline, .. } = self.terms;
         let may_wait = |outcome: &Outcome| outcome.as_ref().is_ok_and(|it| it.is_at_end(reader.isolation));
@@ -154,8 +155,8 @@ impl Gathering<'_> {
         room::unless_needed(self.context, self.draft.permit().map(AsRef::as_ref), changed).await
     }
 
-    /// Marks the partitions that no subscription covers, so that the next fetch reads them. Those for which this
-    /// response had no room go first.
+    /// Marks the partitions that the next fetch must read from their shards, because it cannot rely on pushed records
+    /// for them. Partitions for which this response had no room are marked first, so that they are read first.
     fn prepare_next_fetch(&mut self) {
         let isolation = self.terms.reader.isolation;
         let lacked_room =
@@ -181,7 +182,8 @@ impl Gathering<'_> {
 /// between the two reads, the client could get a value without its tombstone, or an aborted transaction without its
 /// marker. That danger does not exist if `earlier` has no records.
 fn may_join_reads(offset: i64, isolation: Isolation, earlier: &Fetched, later: &Fetched) -> bool {
-    // Compaction changes neither the log's tail in memory nor the offsets that clients may not read yet.
+    // Compaction cannot have removed records at the start of `later` in two cases: `later` began in the log's tail in
+    // memory, or it began at the end of what clients may read.
     let is_uncompacted = later.begins_in_tail || later.end_offset(isolation) == earlier.next_offset;
     !later.redirects() && later.log_start_offset <= offset && (is_uncompacted || earlier.records.is_empty())
 }

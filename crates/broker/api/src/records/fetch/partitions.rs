@@ -24,17 +24,17 @@ pub(super) type Slots = SmallVec<[Slot; 4]>;
 pub(super) struct Partitions {
     entries: Slab<Entry>,
     topics: BTreeMap<Rc<TopicKey>, BTreeMap<i32, Slot>>,
-    /// The partitions that the next read must ask their shards for, in the order of reading.
+    /// The partitions whose records must be requested from their shards, in the order in which they will be read.
     due: Slots,
     /// The partitions of the latest request, in its order. A partition that the request repeats is listed once, as in
     /// Kafka.
     requested: Vec<Slot>,
     /// The partitions for which the latest response had all records up to the end of the log.
     served: Slots,
-    /// Subscriptions that their shards must be told to end.
+    /// The partitions whose shards must be told to stop pushing records to this session.
     abandoned: Vec<(ShardId, Slot)>,
-    /// The size for which the session is charged. It counts the most partitions that the session ever had, because the
-    /// tables do not shrink.
+    /// The size by which the session's memory is charged to the budget. It counts the most partitions that the session
+    /// has ever had, because removing a partition frees no memory in these tables.
     size: Size,
 }
 
@@ -43,10 +43,11 @@ pub(super) struct Entry {
     pub(super) topic: Rc<TopicKey>,
     pub(super) index: i32,
     pub(super) wanted: PartitionRequest,
-    /// The offsets that the client was last sent. `None`: the next response lists the partition in any case.
+    /// The log start offset, last stable offset and high watermark that the client was last sent. If this is `None`,
+    /// the next response includes the partition even if nothing has changed.
     pub(super) last_sent: Option<Offsets>,
-    /// The shard and the id under which the partition was last read. That shard may still have a subscription, even if
-    /// the session ignores it.
+    /// The shard from which the partition was last read, and the partition's id in that read. That shard may still be
+    /// pushing the partition's records, even if the session now ignores them.
     home: Option<(ShardId, PartitionId)>,
     state: ReadState,
     is_requested: bool,
@@ -63,10 +64,12 @@ pub(super) struct PartitionRequest {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadState {
-    /// The partition has no usable subscription, so a fetch must read it.
+    /// The next fetch must ask the partition's shard for records, because that shard is not pushing records from the
+    /// client's offset to this session.
     Due,
-    /// The current fetch has taken the partition for reading, and will leave it `Due` or `Subscribed`.
+    /// The current fetch is reading the partition from its shard. Afterwards the state is `Due` or `Subscribed`.
     InFetch,
+    /// The partition's shard pushes the records from `next_offset` on to this session, so no fetch has to ask for them.
     Subscribed {
         read_number: u64,
         next_offset: i64,
@@ -113,8 +116,8 @@ impl PartitionRequest {
         }
     }
 
-    /// Whether the replica must check this request's leader epochs, because its check of the `earlier` request does not
-    /// cover them.
+    /// Whether the partition's replica must validate this request's leader epochs, although it has validated those of
+    /// the `earlier` request.
     fn needs_check_after(self, earlier: PartitionRequest) -> bool {
         self.current_leader_epoch != earlier.current_leader_epoch
             || self.last_fetched_epoch.is_some() && self != earlier
@@ -122,7 +125,8 @@ impl PartitionRequest {
 }
 
 impl Entry {
-    /// Whether the partition has a subscription that continues exactly at the client's fetch offset.
+    /// Whether the partition's shard pushes new records to this session, beginning exactly at the client's fetch
+    /// offset.
     fn is_subscribed_at_fetch_offset(&self) -> bool {
         matches!(self.state, ReadState::Subscribed { next_offset, .. } if next_offset == self.wanted.offset)
     }
@@ -231,16 +235,17 @@ impl Partitions {
         }
     }
 
-    /// Records where the partition is read, and abandons a subscription at its previous shard and id. Returns whether
-    /// it had another one, as happens if a topic that is fetched by name is deleted and created again.
+    /// Records from which shard, and under which id, the partition is read. If it was read from another shard or id
+    /// before, this queues the subscription there for cancellation, and returns true. That happens if a topic that is
+    /// fetched by name is deleted and created again.
     pub(super) fn set_home(&mut self, slot: Slot, home: Option<(ShardId, PartitionId)>) -> bool {
         let left = std::mem::replace(&mut self[slot].home, home).filter(|earlier| Some(*earlier) != home);
         self.abandoned.extend(left.map(|(shard, _)| (shard, slot)));
         left.is_some()
     }
 
-    /// Takes the subscriptions that must be cancelled. Their shards must be told before the next read, which may reuse
-    /// the slots.
+    /// Takes the partitions whose shards must stop pushing records to this session. The caller must tell those shards
+    /// before the next read, because that read may use the same slots for other partitions.
     pub(super) fn take_abandoned(&mut self) -> Vec<(ShardId, Slot)> {
         std::mem::take(&mut self.abandoned)
     }
@@ -249,7 +254,8 @@ impl Partitions {
         !self.due.is_empty()
     }
 
-    /// Marks a partition to be read again. From now on, the session ignores its subscription.
+    /// Marks a partition as one whose records must be requested from its shard. Until that read, the session ignores
+    /// any records that the shard pushes for the partition.
     pub(super) fn make_due(&mut self, slot: Slot) {
         if std::mem::replace(&mut self[slot].state, ReadState::Due) != ReadState::Due {
             self.due.push(slot);
@@ -271,8 +277,8 @@ impl Partitions {
         matches!(state, Some(ReadState::Subscribed { read_number, .. }) if read_number == id.read_number)
     }
 
-    /// Records that the fetch has the partition's records below `next_offset`, and that the subscription `id` brings
-    /// the later ones.
+    /// Notes that the fetch has the partition's records below `next_offset`, and that the partition's shard will push
+    /// the later ones under the subscription `id`.
     pub(super) fn on_subscribed(&mut self, id: SubscriptionId, next_offset: i64) {
         self[id.slot].state = ReadState::Subscribed { read_number: id.read_number, next_offset };
     }

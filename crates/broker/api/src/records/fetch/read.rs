@@ -63,8 +63,8 @@ impl Gathering<'_> {
         lacks.then(|| withheld.unwrap_or(0).max(limits::SMALL_AMOUNT_BYTES_MAX))
     }
 
-    /// Takes the partitions that must be read, and adds each to the draft. Those that are unknown or not authorized get
-    /// their error, and the others are returned.
+    /// Returns the partitions that must be read from their shards, and adds an entry for each to the unfinished
+    /// response. A partition that is unknown or not authorized gets its error there, and is not returned.
     async fn take_targets(&mut self) -> Result<ReadTargets, Stopping> {
         let broker = &self.context.broker;
         let due = self.partitions.take_due();
@@ -143,8 +143,8 @@ impl Gathering<'_> {
         }
     }
 
-    /// Reads `targets` until the response is full. If there are several, the shards first report which have records.
-    /// Those are then read in rounds (see `wave`).
+    /// Reads `targets` until the response is full. With several targets, it first asks the shards which partitions have
+    /// records. It then reads those in groups that fit into the rest of the response (see the module `wave`).
     async fn read(&mut self, targets: &[ReadTarget]) -> Result<(), Stopping> {
         let unread = Unread::OnDisk { bytes_max: usize::MAX };
         let all = targets.iter().enumerate().map(|(index, it)| Wanted { index, bytes_max: it.part.bytes_max, unread });

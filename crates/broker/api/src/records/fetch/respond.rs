@@ -61,8 +61,9 @@ pub(super) fn encode(
     Ok(EncodedResponse { frame, close_after: redirects(broker, partitions.ids()), is_backlog })
 }
 
-/// Remembers the offsets that this response sends for each partition, and returns the partitions that have news for the
-/// client.
+/// Remembers the log start offset, last stable offset and high watermark that this response sends for each partition.
+/// Returns the partitions that an incremental response must include: those with records, changed offsets, an error or a
+/// redirect.
 fn record_sent_offsets(partitions: &mut Partitions, draft: &Draft) -> Slots {
     let changed = draft.outcomes().iter().filter(|(slot, outcome)| {
         let fetched = outcome.as_ref().ok().filter(|fetched| !fetched.redirects());
@@ -85,13 +86,13 @@ fn failed_entry(
         Failure::Unread(_, error) => context.header.code(&error),
     };
     context.broker.metrics.error(code);
-    // Give no hint for a deleted topic that is only kept for undeletion: the client would apply its leader epoch to the
-    // next topic of that name.
+    // Do not name the leader of a deleted topic that is only kept for undeletion. The client would apply that topic's
+    // leader epoch to the next topic of the same name.
     let listed = |id: model::PartitionId| image.listed_topic(id.topic_id)?.partition(id.partition);
     let hint = match failure {
         _ if context.header.version < LEADER_HINTS_SINCE => None,
         Failure::Unread(id, FetchError::NotLeader) => listed(id).and_then(|it| hints.elsewhere(it)),
-        // This broker may be the leader, in a later epoch than the client knows.
+        // Name the leader even if it is this broker, because the client must learn the newer leader epoch.
         Failure::Unread(id, FetchError::FencedLeaderEpoch) => listed(id).and_then(|it| hints.anywhere(it)),
         Failure::Unread(..) | Failure::Refused(_) => None,
     };

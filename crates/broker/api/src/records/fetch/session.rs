@@ -46,13 +46,14 @@ pub(super) struct FetchSession {
     uses_topic_ids: bool,
     pub(super) partitions: Partitions,
     pub(super) subscriptions: Subscriptions,
-    /// The session's part of the memory budget. `None` if it has got none, and therefore ends with this fetch.
+    /// The memory that is reserved for the session. `None` if the session has no reservation, in which case it is
+    /// dropped after the current fetch.
     memory: Option<SessionMemory>,
 }
 
 impl ConnectionSessions {
-    /// Takes the session in which the request runs out of the connection, or creates one, and applies the request's
-    /// partitions to it.
+    /// Removes the request's fetch session from this holder, or creates a session, and applies the request's partitions
+    /// to it. The caller returns it with [`Self::put_back`].
     pub(super) fn take_for(
         &self,
         context: &RequestContext,
@@ -123,7 +124,8 @@ impl FetchSession {
         })
     }
 
-    /// Opens a named session. Declines if the request has no partitions, or the budget has no room for them.
+    /// Opens a session that the client has asked for (KIP-227). Returns `None` if the request has no partitions, or if
+    /// the memory budget has no room for them.
     fn open(broker: &Rc<Broker>, request: &FetchRequest, uses_topic_ids: bool) -> Option<Box<FetchSession>> {
         let size = Some(Size::of(&request.topics)).filter(|size| !size.is_empty())?;
         let memory = broker.fetch_sessions.admit(SessionKind::Fetch, size.bytes(broker.shards))?;
@@ -157,7 +159,8 @@ impl FetchSession {
         self.id != NO_SESSION
     }
 
-    /// Whether the current request is the one that has opened this named session.
+    /// Whether the client has asked for this session (KIP-227) with the current request, and so does not know its id
+    /// yet.
     pub(super) fn is_opening(&self) -> bool {
         self.is_named() && self.epoch == FIRST_EPOCH
     }

@@ -14,10 +14,10 @@ use smallvec::SmallVec;
 use crate::broker::{Broker, SessionKind, SessionMemory};
 
 const CREDIT_BYTES_MIN: usize = 16 << 10;
-/// The credit of one feed is at most the budget's free memory divided by this number, so that later consumers get a
-/// credit too.
+/// One consumer may reserve at most the budget's free memory divided by this number for pushed records, so that memory
+/// is left for later consumers.
 const CREDIT_FRACTION: usize = 16;
-/// A feed's credit is halved if it has not run low for this long.
+/// The memory that a consumer has reserved for pushed records is halved if it has not run low for this long.
 const CREDIT_KEPT_FOR: Duration = Duration::from_secs(10);
 
 /// A fetch session's subscriptions, through which the shards push new records to it.
@@ -47,8 +47,8 @@ impl Subscriptions {
         }
     }
 
-    /// Whether the subscriptions must be made anew, because the consumer's settings or the metadata have changed. That
-    /// may affect ACLs, topics or the nearest replica.
+    /// Whether all partitions must be read and subscribed to again, because the consumer's settings or the metadata
+    /// have changed. Such a change may affect the consumer's ACLs, its topics or its nearest replica.
     pub(super) fn are_outdated(&self, reader: &Reader) -> bool {
         self.made_for.as_ref().is_none_or(|(known, version)| known != reader || *version != self.version())
     }
@@ -63,8 +63,9 @@ impl Subscriptions {
         self.broker.shard.cx.view.borrow_image().version_without_tiers()
     }
 
-    /// Adapts the feed's credit, which is the memory for records that shards push ahead of a fetch. It doubles when it
-    /// runs low, and halves when it has not for a while. Without credit, new records always cost a call to their shard.
+    /// Resizes the feed's credit, which is the memory for records that shards push ahead of a fetch. The credit doubles
+    /// when it runs low, and halves when it has not run low for a while. Without credit, a fetch must ask the shards
+    /// for all new records.
     pub(super) fn adjust_credit(&mut self) {
         let Some(memory) = &mut self.credit else { return };
         let now = self.broker.rt.now();
@@ -83,15 +84,16 @@ impl Subscriptions {
         self.credit_kept_until = now.after(CREDIT_KEPT_FOR);
     }
 
-    /// Builds the part of a read on `shard` that subscribes to the partitions in `slots`.
+    /// Builds the field of a read request that asks `shard` to push later records of the partitions in `slots`.
     pub(super) fn subscribe(&mut self, shard: ShardId, slots: SmallVec<[Slot; 2]>) -> Subscribe {
         self.shards.insert(shard);
         self.last_read_number += 1;
         Subscribe { feed: self.feed.sender().clone(), read_number: self.last_read_number, slots }
     }
 
-    /// Tells the shards to end these subscriptions, without awaiting their replies. The calls cannot pile up, because
-    /// each slot that is cancelled follows a read that the shard has answered.
+    /// Tells the shards to stop pushing the records of these partitions, without awaiting their replies. These calls
+    /// cannot pile up at a slow shard, because there is at most one cancellation for each read of a partition that the
+    /// shard has answered.
     pub(super) fn cancel(&self, mut abandoned: Vec<(ShardId, Slot)>) {
         abandoned.sort_unstable();
         for of_shard in abandoned.chunk_by(|one, next| one.0 == next.0) {

@@ -24,7 +24,8 @@ const TOPIC_END_BYTES: usize = 5;
 pub(crate) struct Listing {
     /// All fields of the response except for the topics.
     pub(crate) cluster: MetadataResponse,
-    /// The topics of the response. Authorization may still remove some, and restrict their operations.
+    /// The topics of the response. Authorization may still remove topics from this list, and reduce their
+    /// `authorized_operations`.
     pub(crate) topics: Vec<ListedTopic>,
     encoded: FrameWriter,
 }

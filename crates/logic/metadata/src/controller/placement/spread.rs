@@ -18,11 +18,11 @@ use uuid::Uuid;
 use crate::change::PartitionRecord;
 use crate::image::{BrokerShards, CountsByShard, Partition, ShardMap};
 
-/// The most variants of a new topic's id that are tried. Brokers with different numbers of shards multiply the variants
-/// that are worth trying.
+/// The most candidates for a new topic's id that are tried. The id decides on which shard of a broker partition 0 is.
+/// The candidates worth trying are the product of the brokers' distinct shard counts, which can be large.
 const ID_VARIANTS_MAX: usize = 1024;
-/// Limits the search for one request: it tries no further rotations after this many pairs of a replica and a shard,
-/// which take some milliseconds.
+/// Limits the search for the least crowded shards to some milliseconds for each request. A step computes the cost of
+/// one replica on one shard. After this many steps, no further rotations of the replica lists are tried.
 const SEARCH_STEPS_MAX: usize = 1 << 19;
 
 /// What the search for the least crowded shards may change about new partitions.
@@ -35,7 +35,8 @@ pub(in crate::controller) struct AllowedChanges {
     pub may_rotate: bool,
 }
 
-/// Chooses topic ids and rotations that put the new partitions of one request on the least crowded shards.
+/// Puts the new partitions of one request on the least crowded shards of their brokers. It does so by varying a new
+/// topic's id, and by rotating the replica lists among a topic's new partitions.
 pub(in crate::controller) struct ShardSpreader {
     /// The numbers of leaders and replicas on each shard, including the partitions that this request has already
     /// placed.
@@ -49,13 +50,15 @@ struct Crowding {
     /// The number of existing leaders on the shards that get new leaders. It ranks first, because a leader has more
     /// work than a follower.
     leaders: isize,
-    /// Negative if a broker's new leaders begin on the shard right after its fuller shards. They then leave no run of
-    /// emptier shards that is too short for the next topic.
+    /// Prefers placements that continue a broker's round robin over its shards where earlier topics stopped. It is the
+    /// number of leaders on the shard of the broker's first extra leader, minus the number on the shard before it in
+    /// that order. A placement that starts elsewhere leaves a gap of emptier shards, which may be too short for the
+    /// next topic.
     gap: isize,
     /// The number of existing replicas on the shards that get new replicas.
     replicas: isize,
-    /// Like `gap`, but for a broker that gets only one extra leader. That matters less, because the next single leader
-    /// fits into any gap.
+    /// Like `gap`, but used if each broker gets at most one leader beyond an equal number on all its shards. It ranks
+    /// last, because the single leader of a similar topic fits into any gap.
     lone_gap: isize,
 }
 
@@ -70,7 +73,8 @@ impl Crowding {
     }
 }
 
-/// The cost of each possible first shard, for each group of brokers with the same number of shards.
+/// The cost of putting a topic's partition 0 on each shard. The key is a number of shards, and its costs are summed
+/// over all brokers with that many shards.
 #[derive(Default)]
 struct CostsByFirstShard(BTreeMap<usize, Vec<Crowding>>);
 
@@ -92,8 +96,8 @@ impl ShardSpreader {
         ShardSpreader { counts, steps: 0 }
     }
 
-    /// Rotates the replica lists of a topic's consecutive new partitions for the least crowded shards, and returns the
-    /// id that the topic must have.
+    /// Puts a topic's consecutive new partitions on the least crowded shards, by rotating the replica lists among
+    /// `partitions` and varying `id`, as far as `allowed`. Returns the id that the topic must have.
     pub(in crate::controller) fn spread(
         &mut self,
         id: TopicId,
@@ -115,12 +119,13 @@ impl ShardSpreader {
         topic_id
     }
 
-    /// Computes the cost of each first shard, if each partition takes the replicas of the one that comes `rotation`
-    /// places later.
+    /// Computes the cost of putting the topic's partition 0 on each shard. It assumes that each of `partitions` gets
+    /// the replica list of the partition that comes `rotation` places later.
     fn weigh(&mut self, partitions: &[PartitionRecord], rotation: usize) -> CostsByFirstShard {
         let mut costs = CostsByFirstShard::default();
         for (nth, record) in partitions.iter().enumerate() {
-            // With the nil id, partition 0 is on shard 0. Other first shards are then offsets from that.
+            // Compute the shards with the nil topic id, which puts partition 0 on shard 0. Any other topic id only
+            // shifts all partitions by the same number of shards.
             let id = PartitionId { topic_id: TopicId(Uuid::nil()), partition: record.partition };
             let stride = record.stride.max(1) as usize;
             for (place, broker) in partitions[(nth + rotation) % partitions.len()].replicas.iter().enumerate() {
@@ -129,8 +134,8 @@ impl ShardSpreader {
                 let from = |shard: usize| counts[shard % shards..].iter().chain(counts);
                 let shard = map.with_stride(id, record.stride).0;
                 let with_previous_turn = from(shard).zip(from(shard + shards - stride % shards));
-                // Each full period of `stride * shards` partitions fills all shards alike, so only the remaining
-                // partitions can leave a gap.
+                // Only the last `uneven` partitions can leave some shards emptier than others: `stride` brokers take
+                // turns to lead, so every `stride * shards` partitions give each shard one leader.
                 let uneven = partitions.len() % (stride * shards);
                 let is_first_turn = (nth + uneven).checked_sub(partitions.len()).is_some_and(|turn| turn < stride);
                 let by_first = costs.0.entry(shards).or_insert_with(|| vec![Crowding::default(); shards]);
@@ -150,8 +155,9 @@ impl ShardSpreader {
     }
 }
 
-/// The number of rotations that may be tried. A rotation must keep the leaders repeating in one order, as the
-/// partitions' stride requires.
+/// How many rotations of the replica lists among `partitions` may be tried. The leaders must keep repeating with a
+/// period of `stride` partitions. If the number of partitions is not a multiple of that period, a rotation would break
+/// the order, so only rotation 0 is allowed.
 fn rotations(partitions: &[PartitionRecord]) -> usize {
     let turns = partitions.first().map_or(1, |first| (first.stride as usize).clamp(1, partitions.len()));
     if partitions.len().is_multiple_of(turns) { turns } else { 1 }
