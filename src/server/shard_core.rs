@@ -71,8 +71,12 @@ impl ShardCore {
             }),
             Request::ShardCore(ShardCoreRequest::Connection(client)) => self.begun().clients.serve(client, caller),
             Request::ShardCore(ShardCoreRequest::HasRoom(other)) => self.begun().clients.answer_for_room(other, caller),
-            Request::ShardCore(ShardCoreRequest::MakeRoom(among)) => self.begun().clients.make_room(among, caller),
-            Request::ShardCore(ShardCoreRequest::TakeTally(_)) => self.begun().clients.answer_with_tally(caller),
+            Request::ShardCore(ShardCoreRequest::MakeRoom(among)) => {
+                self.begun().clients.close_slow_logins(among, caller)
+            }
+            Request::ShardCore(ShardCoreRequest::TakeClientUsage(_)) => {
+                self.begun().clients.reply_with_client_usage(caller)
+            }
             Request::ShardCore(ShardCoreRequest::Stop(Stop)) => rt.spawn(async move {
                 if let Some(Begun { shard, clients }) = self.begun.get() {
                     let begun = self.stop_begun.get_or_init(|| self.world.rt.now());

@@ -24,7 +24,7 @@ pub(crate) async fn measure(shared: Arc<Shared>) {
         tokio::time::sleep(INTERVAL / 20).await;
     }
     // A blocked shard delays this collection. The window's figures then grow too old, and it stops reporting them.
-    while let Some(tallies) = shared.link.tallies.ask(()).await {
+    while let Some(tallies) = shared.link.client_usage.ask(()).await {
         lock(&shared.reporter).window.on_round(tallies, lock(&shared.renderer).lists(), now());
         tokio::time::sleep(INTERVAL).await;
     }
@@ -33,7 +33,7 @@ pub(crate) async fn measure(shared: Arc<Shared>) {
 pub(crate) async fn answer_clients(shared: Arc<Shared>) {
     let process_id = format!("{:032x}", Rt::Ring.random_u128());
     loop {
-        let (Question { counters, busiest }, reply) = shared.link.loads.next().await;
+        let (Question { counters, busiest }, reply) = shared.link.broker_load.next().await;
         let answer = Answer {
             broker: shared.config.process.node_id.0,
             counters: counters.then(|| counters::read(&shared, &process_id)),

@@ -16,31 +16,31 @@ use runtime::Rt;
 use crate::Session;
 
 /// Client ids and user names are truncated to this length in the usage statistics.
-const NAME_BYTES_MAX: usize = 200;
+const REPORTED_NAME_BYTES_MAX: usize = 200;
 
 /// One connection's requests, bytes and records that have not been added to the shard's tally yet.
 #[derive(Default)]
 pub(crate) struct ConnectionUsage {
-    /// The client id of the latest request. Up to one byte beyond [`NAME_BYTES_MAX`] is kept, to tell that it was
-    /// longer.
+    /// The client id of the latest request. Up to one byte beyond [`REPORTED_NAME_BYTES_MAX`] is kept, to tell that it
+    /// was longer.
     client_id: RefCell<Vec<u8>>,
-    usage: RefCell<Usage>,
+    uncollected: RefCell<Usage>,
 }
 
 impl ConnectionUsage {
-    pub(crate) fn on_request(&self) {
-        self.usage.borrow_mut().requests += 1.0;
+    pub(crate) fn count_request(&self) {
+        self.uncollected.borrow_mut().requests += 1.0;
     }
 
-    pub(crate) fn on_produced(&self, batch: &BatchHeader) {
-        let mut usage = self.usage.borrow_mut();
+    pub(crate) fn count_produced(&self, batch: &BatchHeader) {
+        let mut usage = self.uncollected.borrow_mut();
         usage.produced_batches += 1.0;
         usage.produced_records += f64::from(batch.record_count);
         usage.produced_bytes += batch.batch_bytes as f64;
     }
 
-    pub(crate) fn on_consumed(&self, records: u64, bytes: usize) {
-        let mut usage = self.usage.borrow_mut();
+    pub(crate) fn count_consumed(&self, records: u64, bytes: usize) {
+        let mut usage = self.uncollected.borrow_mut();
         usage.consumed_records += records as f64;
         usage.consumed_bytes += bytes as f64;
     }
@@ -48,37 +48,37 @@ impl ConnectionUsage {
 
 /// The usage of all clients of one shard since the admin thread last collected it.
 #[derive(Default)]
-pub(crate) struct ShardUsage(RefCell<ShardTally>);
+pub(crate) struct ShardClientUsage(RefCell<ShardTally>);
 
-impl ShardUsage {
+impl ShardClientUsage {
     /// Attributes the connection's further usage to the client id `id`. If that differs from the previous client id,
     /// the usage so far is first added to the shard's statistics under the previous one.
-    pub(crate) fn on_client_id(&self, rt: &Rt, session: &Session, id: &[u8]) {
-        let id = &id[..id.len().min(NAME_BYTES_MAX + 1)];
-        if *session.account.client_id.borrow() != id {
+    pub(crate) fn attribute_usage_to(&self, rt: &Rt, session: &Session, id: &[u8]) {
+        let id = &id[..id.len().min(REPORTED_NAME_BYTES_MAX + 1)];
+        if *session.usage.client_id.borrow() != id {
             self.collect_from(session, rt.now());
-            id.clone_into(&mut session.account.client_id.borrow_mut());
+            id.clone_into(&mut session.usage.client_id.borrow_mut());
         }
     }
 
     /// Moves the requests, bytes and records that one connection has counted into the shard's usage statistics.
     pub(crate) fn collect_from(&self, session: &Session, now: Monotonic) {
         let throttled_seconds = session.throttle.take_paused_time(now).as_secs_f64();
-        let usage = Usage { throttled_seconds, ..session.account.usage.take() };
+        let usage = Usage { throttled_seconds, ..session.usage.uncollected.take() };
         if usage != Usage::default() {
-            let client_id = Some(truncated_name(&session.account.client_id.borrow()));
+            let client_id = Some(truncated_name(&session.usage.client_id.borrow()));
             let user = session.user().map(|user| truncated_name(user.as_bytes()));
             self.0.borrow_mut().add(Client { client_id, user, address: session.ip().to_canonical() }, usage);
         }
     }
 
-    pub(crate) fn take(&self) -> ShardTally {
+    pub(crate) fn take_tally(&self) -> ShardTally {
         self.0.take()
     }
 }
 
 fn truncated_name(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
-    let kept = &text[..text.floor_char_boundary(NAME_BYTES_MAX)];
+    let kept = &text[..text.floor_char_boundary(REPORTED_NAME_BYTES_MAX)];
     [kept, if kept.len() < text.len() { "…" } else { "" }].concat()
 }

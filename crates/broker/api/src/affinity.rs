@@ -16,7 +16,7 @@ pub(crate) struct Affinity {
     favourite: Cell<Option<ShardId>>,
     lead: Cell<u8>,
     has_changed: Cell<bool>,
-    /// Whether the connection must stay on this shard, because it has had a named fetch session or a share session.
+    /// Whether the connection must stay on this shard, because it has had an explicit fetch session or a share session.
     pub(crate) is_bound: Cell<bool>,
 }
 

@@ -251,7 +251,7 @@ impl<'a> Access<'a> {
 
     /// Whether the client may create the topic `name`. The Metadata handler checks this again before it creates a
     /// topic, because the topic may have been deleted since the request was authorized.
-    pub(super) fn may_create(self, name: &str) -> bool {
+    pub(super) fn may_create_topic(self, name: &str) -> bool {
         [THE_CLUSTER, topic(name)].into_iter().any(|resource| self.sees(Operation::Create, resource))
     }
 

@@ -85,12 +85,12 @@ impl Broker {
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is
     /// queued for the other shard.
     pub(crate) fn ask<C: Call<To = ShardRequest>>(&self, shard: ShardId, call: C) -> ReplyFuture<C> {
-        self.ask_together(&self.mesh.together(1), shard, call)
+        self.ask_in_group(&self.mesh.call_group(1), shard, call)
     }
 
     /// Like [`Broker::ask`], but the call joins a group of calls whose replies wake this shard only once, when all have
     /// arrived.
-    pub(crate) fn ask_together<C: Call<To = ShardRequest>>(
+    pub(crate) fn ask_in_group<C: Call<To = ShardRequest>>(
         &self,
         together: &CallGroup<'_>,
         shard: ShardId,
@@ -146,8 +146,8 @@ impl Broker {
             of_shard.push(part);
             pauses.count().await;
         }
-        let together = self.mesh.together(by_shard.len());
-        let ask = move |(shard, (indices, parts))| (indices, self.ask_together(&together, shard, call(parts)));
+        let together = self.mesh.call_group(by_shard.len());
+        let ask = move |(shard, (indices, parts))| (indices, self.ask_in_group(&together, shard, call(parts)));
         let (indices, calls): (Vec<Vec<usize>>, Vec<_>) = by_shard.into_iter().map(ask).unzip();
         for (indices, reply) in indices.into_iter().zip(join_all(calls).await) {
             for (slot, outcome) in indices.into_iter().zip(reply?) {

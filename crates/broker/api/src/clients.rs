@@ -10,7 +10,7 @@ use futures_util::future::{LocalBoxFuture, join_all};
 use limits::ShardMemory;
 use mesh::Caller;
 use mesh::admin_link::Link;
-use mesh::message::{ClientConnection, Core, CoreLoad, MakeRoom, TakeTally};
+use mesh::message::{ClientConnection, Core, CoreLoad, MakeRoom, TakeClientUsage};
 use model::ShardId;
 use runtime::StopFlag;
 use security::Security;
@@ -57,7 +57,7 @@ impl Clients {
         broker.rt.spawn(sweep(broker.clone(), connections.clone()));
         if id.0 == 0 {
             crate::groups::monitoring::serve(&broker);
-            broker.rt.spawn(collect_tallies(broker.clone()));
+            broker.rt.spawn(serve_usage_requests(broker.clone()));
         }
         broker.rt.spawn(redirect_clients(broker.clone(), connections.clone(), stop));
         Clients { broker, connections }
@@ -78,15 +78,15 @@ impl Clients {
     }
 
     /// Closes connections that are slow to log in, to make room for new ones, and replies with the number closed.
-    pub fn make_room(&self, among: MakeRoom, caller: Caller) {
-        caller.reply::<MakeRoom>(self.connections.make_room(&self.broker, among));
+    pub fn close_slow_logins(&self, reached_limit: MakeRoom, caller: Caller) {
+        caller.reply::<MakeRoom>(self.connections.close_slow_logins(&self.broker, reached_limit));
     }
 
     /// Replies with the requests, bytes and records of each client of this shard since the last call.
-    pub fn answer_with_tally(&self, caller: Caller) {
+    pub fn reply_with_client_usage(&self, caller: Caller) {
         let rt = self.broker.rt.clone();
         let connections = self.connections.clone();
-        self.broker.rt.spawn(async move { caller.reply::<TakeTally>(connections.take_tally(&rt).await) });
+        self.broker.rt.spawn(async move { caller.reply::<TakeClientUsage>(connections.take_client_usage(&rt).await) });
     }
 
     /// Waits for the requests in flight, and closes all connections.
@@ -108,10 +108,10 @@ impl Clients {
 
 /// Serves the admin thread's requests for the clients' usage: asks every shard for its tally, and replies with all of
 /// them.
-async fn collect_tallies(broker: Rc<Broker>) {
+async fn serve_usage_requests(broker: Rc<Broker>) {
     loop {
-        let ((), reply) = broker.admin.tallies.next().await;
-        let calls = (0..broker.shards).map(|shard| broker.mesh.call(Core::Shard(ShardId(shard)), TakeTally));
+        let ((), reply) = broker.admin.client_usage.next().await;
+        let calls = (0..broker.shards).map(|shard| broker.mesh.call(Core::Shard(ShardId(shard)), TakeClientUsage));
         reply(join_all(calls).await.into_iter().flatten().collect());
     }
 }

@@ -35,7 +35,7 @@ use runtime::Rt;
 use runtime::local::{Budget, Notify};
 use slab::Slab;
 
-use crate::account::ShardUsage;
+use crate::account::ShardClientUsage;
 use crate::broker::Broker;
 use crate::{Close, Session};
 use body::RequestMemory;
@@ -48,7 +48,7 @@ use responses::Responses;
 pub(crate) struct Connections {
     open: RefCell<Slab<Rc<Connection>>>,
     newcomers: Newcomers,
-    shard_usage: ShardUsage,
+    client_usage: ShardClientUsage,
     questions: moves::Questions,
     request_memory: RequestMemory,
     read_buffers: Budget,
@@ -62,21 +62,21 @@ struct Connection {
     request_bytes: Budget,
     /// Limits the memory that this connection's concurrently running requests may take from the shard's budget for
     /// decoded requests.
-    overlap_bytes: Budget,
+    concurrent_request_memory: Budget,
     responses: Responses,
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
     client_left: Cell<bool>,
     /// Whether the reason for closing this connection has been recorded, so that the metrics count it only once.
-    is_closing: Cell<bool>,
+    is_close_counted: Cell<bool>,
     departure: moves::Departure,
     opened: Monotonic,
 }
 
 /// Closes a connection whose next request exceeds `socket.request.max.bytes`, or a further limit with its name.
-fn check_size(broker: &Broker, bytes: usize, further: (usize, &'static str)) -> Result<(), CloseCause> {
+fn check_request_size(broker: &Broker, bytes: usize, other_limit: (usize, &'static str)) -> Result<(), CloseCause> {
     let setting = (broker.config.broker.socket_request_max_bytes, "socket.request.max.bytes");
-    let (max, limit) = if further.0 < setting.0 { further } else { setting };
+    let (max, limit) = if other_limit.0 < setting.0 { other_limit } else { setting };
     match (bytes as u32).to_be_bytes() {
         _ if bytes <= max => Ok(()),
         // The first bytes of a TLS or HTTP message look like a huge request size. Name the protocol in the error.
@@ -91,7 +91,7 @@ impl Connections {
         Connections {
             open: RefCell::default(),
             newcomers: Newcomers::new(),
-            shard_usage: ShardUsage::default(),
+            client_usage: ShardClientUsage::default(),
             questions: moves::Questions::new(),
             request_memory: RequestMemory::new(memory),
             read_buffers: Budget::new(memory.read_buffers),
@@ -118,7 +118,7 @@ impl Connections {
     }
 
     /// Returns the usage of this shard's clients since the last call.
-    pub(crate) async fn take_tally(&self, rt: &Rt) -> ShardTally {
+    pub(crate) async fn take_client_usage(&self, rt: &Rt) -> ShardTally {
         // The number of connections to visit between yields, so that thousands of them do not delay requests.
         const CONNECTIONS_PER_YIELD: usize = 64;
         let keys = self.open.borrow().capacity();
@@ -128,11 +128,11 @@ impl Connections {
                 self.open
                     .borrow()
                     .get(key)
-                    .inspect(|connection| self.shard_usage.collect_from(&connection.session, now));
+                    .inspect(|connection| self.client_usage.collect_from(&connection.session, now));
             }
             rt.yield_if_needed().await;
         }
-        self.shard_usage.take()
+        self.client_usage.take_tally()
     }
 
     /// Reads no more requests; those in flight are still answered.
@@ -141,16 +141,16 @@ impl Connections {
         self.open.borrow().iter().for_each(|(_, connection)| connection.responses.stop_reading());
     }
 
-    /// Ends connections that have made no progress since `before`.
-    pub(crate) fn end_idle(&self, broker: &Broker, before: Monotonic) -> usize {
+    /// Ends connections that have made no progress since `last_progress_before`.
+    pub(crate) fn end_idle(&self, broker: &Broker, last_progress_before: Monotonic) -> usize {
         let open = self.open.borrow();
-        let idle = open.iter().filter(|(_, connection)| connection.session.last_progress() < before);
+        let idle = open.iter().filter(|(_, connection)| connection.session.last_progress() < last_progress_before);
         idle.map(|(_, connection)| connection.close(broker, &CloseCause::Idle)).count()
     }
 
     /// Closes connections that are slow to log in, to make room for new ones. Returns the number closed.
-    pub(crate) fn make_room(&self, broker: &Broker, among: MakeRoom) -> usize {
-        self.newcomers.make_room(broker, among)
+    pub(crate) fn close_slow_logins(&self, broker: &Broker, reached_limit: MakeRoom) -> usize {
+        self.newcomers.close_slow_logins(broker, reached_limit)
     }
 
     /// Ends all connections, whatever they are doing.
@@ -167,11 +167,11 @@ impl Connection {
             session,
             // One connection must leave room for the others.
             request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX.min(memory.produces / 2)),
-            overlap_bytes: Budget::new(memory.decoded / 8),
+            concurrent_request_memory: Budget::new(memory.decoded / 8),
             responses: Responses::default(),
             end: Notify::default(),
             client_left: Cell::new(false),
-            is_closing: Cell::new(false),
+            is_close_counted: Cell::new(false),
             departure: moves::Departure::new(now),
             opened: now,
         }
@@ -199,7 +199,9 @@ pub(crate) async fn serve(
     client: ClientConnection,
 ) -> Option<(ShardId, ClientConnection)> {
     let ClientConnection { accepted, listener, moving } = client;
-    let (address, now, settings) = (accepted.peer_address(), broker.rt.now(), &broker.config.broker);
+    let address = accepted.peer_address();
+    let now = broker.rt.now();
+    let settings = &broker.config.broker;
     let (session, received, opened) = match moving.map(|moving| *moving.downcast().expect("`moves` has packed it")) {
         Some(Moving { session, received, opened, from }) => {
             broker.metrics.connections_moved.add((from != broker.shard.cx.id).into());
@@ -220,7 +222,7 @@ pub(crate) async fn serve(
     }
     let admitted = match received {
         Some(received) => Some((FrameReader::new(read, usize::MAX).after(received), write)),
-        None => authenticate::admit(&broker, &connections.newcomers, &connection, (read, write)).await,
+        None => authenticate::handshake_and_log_in(&broker, &connections.newcomers, &connection, (read, write)).await,
     };
     let mut answered = None;
     if let Some((frames, mut write)) = admitted {
@@ -234,10 +236,10 @@ pub(crate) async fn serve(
         if writer.close() { answered = Some(write) } else { write.shutdown() }
     }
     if connections.closing.get() && !connection.client_left.get() {
-        connection.on_closed(&broker, &Close::Stopping.into());
+        connection.count_and_log_close(&broker, &Close::Stopping.into());
     }
     connections.open.borrow_mut().remove(key);
-    connections.shard_usage.collect_from(&connection.session, broker.rt.now());
+    connections.client_usage.collect_from(&connection.session, broker.rt.now());
     broker.metrics.connection_closed();
     moves::pack(&broker, connection, answered?)
 }

@@ -12,7 +12,7 @@ use model::TopicId;
 use uuid::Uuid;
 
 use crate::broker::Broker;
-use crate::overlap::Stage;
+use crate::overlap::StartStage;
 use crate::wire::error::ErrorCodes;
 use crate::wire::response::{CloseAfter, EncodedResponse};
 use crate::{Close, Pending, Session};
@@ -27,7 +27,7 @@ pub(super) struct RequestContext {
     pub(super) denials: Cell<usize>,
     /// Whether the request has started, and whether the next one may. `None` for an API whose requests never run
     /// concurrently on a connection.
-    pub(super) stage: Option<Rc<Cell<Stage>>>,
+    pub(super) stage: Option<Rc<Cell<StartStage>>>,
 }
 
 impl RequestContext {

@@ -44,7 +44,7 @@ kinds! {
         ListGroups -> Result<Vec<groups::ListedGroup>, Error>,
         ConsumerHeartbeat -> Result<groups::ConsumerBeat, Refusal>,
         DescribeConsumerGroup -> Result<groups::DescribedConsumerGroup, Error>,
-        ShareHeartbeat -> Result<groups::ShareBeat, Refusal>,
+        ShareHeartbeat -> Result<groups::ShareHeartbeatOutcome, Refusal>,
         DescribeShareGroup -> Result<groups::DescribedShareGroup, Error>,
         DescribeShareOffsets -> Result<Vec<groups::ProgressStatus>, Error>,
         AlterShareOffsets -> Result<(), Refusal>,

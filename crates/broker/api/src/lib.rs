@@ -59,7 +59,7 @@ use crate::broker::Broker;
 use authorize::Authorize;
 pub use clients::Clients;
 use context::{Header, RequestContext};
-use overlap::Overlapping;
+use overlap::OverlappingRequest;
 pub(crate) use session::{Carried, Session};
 pub(crate) use throttle::Arrival;
 use wire::response::Response;
@@ -76,8 +76,8 @@ pub struct Api {
 /// Declares the served APIs, in three groups by when a request may start. A request of an `in_turn` API starts after
 /// the connection's earlier requests (see [`in_turn`]), and its handler is `async fn(&RequestContext, XRequest) -> impl
 /// Response`. The handler of an `overlapping` API is the same, but lets the next request start before it waits for a
-/// flush (see [`Overlapping`]). A request of a `pipelined` API starts as soon as it is read, and its handler returns
-/// its own [`Pending`].
+/// flush (see [`OverlappingRequest`]). A request of a `pipelined` API starts as soon as it is read, and its handler
+/// returns its own [`Pending`].
 macro_rules! apis {
     (
         pipelined { $($early:ident $first:literal..=$last:literal => $start:path,)* }
@@ -91,7 +91,7 @@ macro_rules! apis {
             $(Api { key: ApiKey::$key, min: $min, max: $max },)*
         ];
 
-        fn may_overlap(key: i16) -> bool {
+        fn may_run_concurrently(key: i16) -> bool {
             [$(ApiKey::$shared as i16),*].contains(&key)
         }
 
@@ -101,7 +101,7 @@ macro_rules! apis {
                 $(ApiKey::$early => authorize::serve(&context, body, $start).await?,)*
                 $(ApiKey::$shared => {
                     let handle = |context| in_turn(context, body, decoded_bytes, $overlap);
-                    Ok(Overlapping::queue(context, decoded_bytes, handle))
+                    Ok(OverlappingRequest::new_queued(context, decoded_bytes, handle))
                 })*
                 $(ApiKey::$key => Ok(Pending::InTurn(in_turn(context, body, decoded_bytes, $run))),)*
                 key => Err(Close::NotServed { key: key as i16, version: header.version }),
@@ -256,7 +256,7 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
     mut body: Bytes,
     decoded_bytes: usize,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + Copy + 'static,
-) -> Handling {
+) -> HandlerFuture {
     Box::pin(async move {
         let broker = &context.broker;
         let header = context.header;
@@ -270,7 +270,7 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
             if decoded_bytes > limits::SMALL_AMOUNT_BYTES_MAX {
                 broker.rt.yield_if_needed().await;
             }
-            if context.overlaps() {
+            if context.runs_concurrently() {
                 break answer;
             }
             let Some(bytes) = answer.bytes_to_encode(header) else { break answer };
@@ -283,7 +283,7 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
             context.reserve_again(bytes).await;
             body = kept;
         };
-        answer.name_pause(&context);
+        answer.fill_in_throttle_time(&context);
         let response = answer.into_encoded(broker, header);
         runtime::end_step(name);
         broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
@@ -291,7 +291,7 @@ fn in_turn<R: Authorize<Answer: Response> + 'static>(
     })
 }
 
-type Handling = Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>;
+type HandlerFuture = Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>;
 
 pub(crate) enum Pending {
     Ready(EncodedResponse),
@@ -299,16 +299,16 @@ pub(crate) enum Pending {
     /// still be queued and have no offsets yet.
     Produce(Box<records::produce::Pending>),
     /// The same for an import.
-    Import(Handling),
-    Overlapping(Box<Overlapping>),
+    Import(HandlerFuture),
+    Overlapping(Box<OverlappingRequest>),
     /// Any other request. It starts when it is first polled.
-    InTurn(Handling),
+    InTurn(HandlerFuture),
 }
 
 impl Pending {
     /// Whether the request holds memory permits of its own. A request without them uses the permits in the connection's
     /// session, which only one request can use at a time.
-    pub(crate) fn has_own_memory(&self) -> bool {
+    pub(crate) fn holds_own_permits(&self) -> bool {
         match self {
             Pending::Ready(_) | Pending::Produce(_) | Pending::Import(_) => true,
             Pending::Overlapping(request) => request.has_started(),

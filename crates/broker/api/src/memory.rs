@@ -38,7 +38,7 @@ impl Held {
 
     /// Adds `bytes` to the memory that the current request holds for its decoded form, on top of the initial estimate.
     /// Does nothing for a request that is too small to hold a memory permit.
-    pub(super) fn add_decoded(&self, bytes: usize) {
+    pub(super) fn charge_decoded_bytes(&self, bytes: usize) {
         self.decoded.borrow_mut().iter_mut().for_each(|decoded| decoded.resize(decoded.bytes() + bytes));
     }
 
@@ -108,7 +108,7 @@ impl RequestContext {
     /// Waits until the request may be decoded and handled.
     pub(super) async fn reserve_request(&self, charge: usize) {
         if charge > limits::FREE_DECODED_BYTES {
-            if !self.overlaps() {
+            if !self.runs_concurrently() {
                 let permit = self.broker.memory.decoded.acquire(charge).await;
                 self.session.held.decoded.replace(Some(permit));
             }

@@ -18,7 +18,7 @@ use super::memory::Held;
 use super::throttle::Throttle;
 use crate::access::login::Login;
 use crate::broker::Broker;
-use crate::records::fetch::ConnectionSessions;
+use crate::records::fetch::ConnectionFetchSessions;
 use crate::records::share;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -35,9 +35,9 @@ pub(crate) struct Session {
     principal: OnceCell<Box<str>>,
     pub(crate) login: Login,
     pub(crate) throttle: Throttle,
-    pub(crate) account: ConnectionUsage,
+    pub(crate) usage: ConnectionUsage,
     pub(super) allowed_topics: AllowedTopics,
-    pub(super) fetch_session: ConnectionSessions,
+    pub(super) fetch_session: ConnectionFetchSessions,
     pub(super) share_session: share::SessionPlace,
     pub(crate) held: Held,
     pub(crate) affinity: Affinity,
@@ -57,7 +57,7 @@ pub(crate) struct Carried {
     principal: OnceCell<Box<str>>,
     login: Login,
     throttle: Throttle,
-    account: ConnectionUsage,
+    usage: ConnectionUsage,
     id: OnceCell<Box<str>>,
     refused_batch_at: Cell<Option<Monotonic>>,
 }
@@ -68,7 +68,7 @@ impl Session {
     }
 
     pub(crate) fn resume(listener: usize, address: SocketAddr, carried: Carried) -> Session {
-        let Carried { principal, login, throttle, account, id, refused_batch_at } = carried;
+        let Carried { principal, login, throttle, usage, id, refused_batch_at } = carried;
         let (allowed_topics, fetch_session, held, affinity, produces_remotely, missed_topic_at) = Default::default();
         Session {
             listener,
@@ -76,7 +76,7 @@ impl Session {
             principal,
             login,
             throttle,
-            account,
+            usage,
             allowed_topics,
             fetch_session,
             share_session: share::SessionPlace::default(),
@@ -91,9 +91,9 @@ impl Session {
     }
 
     pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
-        let Session { principal, login, throttle, account, id, refused_batch_at, .. } = self;
+        let Session { principal, login, throttle, usage, id, refused_batch_at, .. } = self;
         let principal = if injected.move_forgets_principal { OnceCell::new() } else { principal };
-        Carried { principal, login, throttle, account, id, refused_batch_at }
+        Carried { principal, login, throttle, usage, id, refused_batch_at }
     }
 
     pub(crate) fn last_progress(&self) -> Monotonic {
@@ -106,10 +106,10 @@ impl Session {
 
     /// Awaits `work`, and keeps the connection from being closed as idle meanwhile. `work` needs a timeout of its own.
     pub(crate) async fn stay_open_during<T>(&self, rt: &Rt, work: impl Future<Output = T>) -> T {
-        const INTERVAL: Duration = Duration::from_millis(100);
+        const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
         let show_progress = async {
             loop {
-                rt.sleep(INTERVAL).await;
+                rt.sleep(PROGRESS_INTERVAL).await;
                 self.on_progress(rt.now());
             }
         };
@@ -135,8 +135,8 @@ impl Session {
 
     /// When a batch was refused, if the client may have sent its present request before it learned of that.
     pub(super) fn refused_at(&self, now: Monotonic) -> Option<Monotonic> {
-        const IN_FLIGHT_MAX: Duration = Duration::from_secs(10);
-        self.refused_batch_at.get().filter(|at| now.since(*at) < IN_FLIGHT_MAX)
+        const IN_FLIGHT_TIME_MAX: Duration = Duration::from_secs(10);
+        self.refused_batch_at.get().filter(|at| now.since(*at) < IN_FLIGHT_TIME_MAX)
     }
 
     pub(super) fn principal(&self) -> &str {

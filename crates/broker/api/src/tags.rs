@@ -57,7 +57,7 @@ tags! {
         DescribeCluster BALANCE_TAG, Some(Describe) => describe_cluster::balance;
         DescribeCluster TROUBLES_TAG, Some(Describe) => describe_cluster::troubles;
         DescribeCluster LAG_TAG, Some(Describe) => describe_cluster::lags;
-        DescribeCluster LOAD_TAG, Some(Describe) => describe_cluster::load;
+        DescribeCluster LOAD_TAG, Some(Describe) => describe_cluster::broker_load;
         DescribeCluster DELETED_TAG, Some(Describe) => deleted_topics::list;
         // The store has the names and configs of all topics, even of other clusters.
         DescribeCluster RESTORE_TAG, Some(Alter) => restore::answer;

@@ -47,10 +47,10 @@ fn pause_max(key: i16) -> Duration {
 pub(crate) struct Throttle {
     known: RefCell<Option<Box<Known>>>,
     paused_until: Cell<Option<Monotonic>>,
-    /// How long quotas have paused this connection, up to `counted_until`. A pause counts whether the broker enforces
-    /// it or the client waits by itself.
+    /// How long quotas have paused this connection, up to `pauses_counted_until`. A pause counts whether the broker
+    /// enforces it or the client waits by itself.
     paused_time: Cell<Duration>,
-    counted_until: Cell<Option<Monotonic>>,
+    pauses_counted_until: Cell<Option<Monotonic>>,
     /// The end of the pause that the last fetch has earned.
     fetch_turn: Cell<Option<Monotonic>>,
     /// A produce request has passed the quotas.
@@ -139,9 +139,9 @@ impl Throttle {
     }
 
     fn set_pause(&self, until: Option<Monotonic>, now: Monotonic) {
-        let counted_until = self.counted_until.replace(Some(now)).unwrap_or(now);
+        let pauses_counted_until = self.pauses_counted_until.replace(Some(now)).unwrap_or(now);
         if let Some(former_end) = self.paused_until.replace(until) {
-            self.paused_time.update(|time| time + former_end.min(now).since(counted_until));
+            self.paused_time.update(|time| time + former_end.min(now).since(pauses_counted_until));
         }
     }
 

@@ -35,9 +35,9 @@ pub struct Link {
     /// A shard asks for that lag, in JSON, on behalf of a client.
     pub lags: Calls<lag::Question, Bytes>,
     /// The admin thread asks the shards for the requests, bytes and records of each of their clients.
-    pub tallies: Calls<(), Vec<ShardTally>>,
+    pub client_usage: Calls<(), Vec<ShardTally>>,
     /// A shard asks for the broker's load, in JSON, on behalf of a client.
-    pub loads: Calls<load::Question, Bytes>,
+    pub broker_load: Calls<load::Question, Bytes>,
 }
 
 pub struct ToPeer {

@@ -23,29 +23,29 @@ use crate::queue;
 
 /// The most memory that one consumer's connection may reserve for records that shards push to it. Pushing more would
 /// gain little: for larger responses, asking the shards is cheap compared with handling the bytes.
-pub const CREDIT_BYTES_MAX: usize = 1 << 20;
+pub const PUSH_CREDIT_BYTES_MAX: usize = 1 << 20;
 /// The bytes that each push of one partition's records takes from the consumer's reserved memory, on top of the records
 /// themselves.
-const DELIVERY_OVERHEAD_BYTES: usize = 512;
+const PUSH_OVERHEAD_BYTES: usize = 512;
 
 /// What a shard pushes to a consumer's connection: new records of subscribed partitions, and subscriptions that have
 /// ended.
 #[derive(Default)]
-pub struct Report {
+pub struct PushReport {
     /// The new records of each subscribed partition. They begin where the previous records of that subscription ended,
     /// and reach the end of the log.
     pub deliveries: Vec<(SubscriptionId, Fetched)>,
     /// The partitions for which the shard has stopped pushing records. This takes effect after `deliveries`. The fetch
     /// must read these partitions to get further records, or an error.
-    pub ended: Vec<SubscriptionId>,
-    charged_bytes: usize,
+    pub ended_subscriptions: Vec<SubscriptionId>,
+    used_credit_bytes: usize,
 }
 
-/// What a shard sends to a consumer's connection: a [`Report`] with new records, or the announcement that one will
+/// What a shard sends to a consumer's connection: a [`PushReport`] with new records, or the announcement that one will
 /// follow.
 enum FeedMessage {
     Announcement(ShardId),
-    Report(ShardId, Report),
+    Report(ShardId, PushReport),
 }
 
 /// The sending end of the queue through which all shards push new records to one consumer's connection.
@@ -53,8 +53,8 @@ pub struct FeedSender {
     pub subscriber: Subscriber,
     messages: queue::Sender<FeedMessage>,
     credit_bytes: AtomicUsize,
-    free_bytes: AtomicUsize,
-    has_lacked_credit: AtomicBool,
+    free_credit_bytes: AtomicUsize,
+    has_credit_run_low: AtomicBool,
     is_closed: AtomicBool,
 }
 
@@ -63,30 +63,30 @@ impl FeedSender {
         self.is_closed.load(Relaxed)
     }
 
-    /// Announces that `shard` is about to push a [`Report`]. The consumer's fetch waits for an announced report, so the
-    /// shard must send it without waiting for anything.
-    pub fn announce(&self, shard: ShardId) {
+    /// Announces that `shard` is about to push a [`PushReport`]. The consumer's fetch waits for an announced report, so
+    /// the shard must send it without waiting for anything.
+    pub fn announce_report(&self, shard: ShardId) {
         self.messages.send(FeedMessage::Announcement(shard), 0);
     }
 
     /// Whether the memory that the consumer has reserved for pushed records (its credit) probably has room for `bytes`
     /// of records. If not, this sets a flag that makes the connection reserve more.
-    pub fn has_room_for(&self, bytes: usize) -> bool {
-        let has_room = bytes + DELIVERY_OVERHEAD_BYTES <= self.free_bytes.load(Relaxed);
-        if !has_room && bytes < CREDIT_BYTES_MAX {
-            self.has_lacked_credit.store(true, Relaxed);
+    pub fn has_credit_for(&self, bytes: usize) -> bool {
+        let has_room = bytes + PUSH_OVERHEAD_BYTES <= self.free_credit_bytes.load(Relaxed);
+        if !has_room && bytes < PUSH_CREDIT_BYTES_MAX {
+            self.has_credit_run_low.store(true, Relaxed);
         }
         has_room
     }
 
     /// Adds one partition's new records to `report`, and charges them to the memory that the consumer has reserved for
     /// pushed records. Returns false, and adds nothing, if that memory has no room.
-    pub fn deliver(&self, report: &mut Report, id: SubscriptionId, fetched: Fetched) -> bool {
-        let bytes = fetched.held_bytes() + DELIVERY_OVERHEAD_BYTES;
-        let is_paid = self.has_room_for(fetched.held_bytes())
-            && self.free_bytes.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok();
+    pub fn try_add_delivery(&self, report: &mut PushReport, id: SubscriptionId, fetched: Fetched) -> bool {
+        let bytes = fetched.held_bytes() + PUSH_OVERHEAD_BYTES;
+        let is_paid = self.has_credit_for(fetched.held_bytes())
+            && self.free_credit_bytes.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok();
         if is_paid {
-            report.charged_bytes += bytes;
+            report.used_credit_bytes += bytes;
             // Allocate exactly one entry at first. A plain push would allocate four.
             report.deliveries.reserve_exact(usize::from(report.deliveries.is_empty()));
             report.deliveries.push((id, fetched));
@@ -94,13 +94,14 @@ impl FeedSender {
         is_paid
     }
 
-    pub fn send(&self, shard: ShardId, report: Report) {
-        let runs_low = self.free_bytes.load(Relaxed) < self.credit_bytes.load(Relaxed) / 2;
+    pub fn send(&self, shard: ShardId, report: PushReport) {
+        let runs_low = self.free_credit_bytes.load(Relaxed) < self.credit_bytes.load(Relaxed) / 2;
         if runs_low {
-            self.has_lacked_credit.store(true, Relaxed);
+            self.has_credit_run_low.store(true, Relaxed);
         }
         let bytes: usize = report.deliveries.iter().map(|(_, fetched)| fetched.bytes()).sum();
-        let weight = if runs_low || !report.ended.is_empty() { CREDIT_BYTES_MAX } else { bytes.max(1) };
+        let weight =
+            if runs_low || !report.ended_subscriptions.is_empty() { PUSH_CREDIT_BYTES_MAX } else { bytes.max(1) };
         self.messages.send(FeedMessage::Report(shard, report), weight);
     }
 }
@@ -110,8 +111,8 @@ impl FeedSender {
 pub struct Feed {
     sender: Arc<FeedSender>,
     messages: queue::Receiver<FeedMessage>,
-    /// The shards that have announced a [`Report`] which has not arrived yet.
-    announced: SmallVec<[ShardId; 4]>,
+    /// The shards that have announced a [`PushReport`] which has not arrived yet.
+    shards_yet_to_report: SmallVec<[ShardId; 4]>,
 }
 
 impl Feed {
@@ -121,11 +122,11 @@ impl Feed {
             subscriber,
             messages: sender,
             credit_bytes: 0.into(),
-            free_bytes: 0.into(),
-            has_lacked_credit: true.into(),
+            free_credit_bytes: 0.into(),
+            has_credit_run_low: true.into(),
             is_closed: false.into(),
         };
-        Feed { sender: Arc::new(sender), messages, announced: SmallVec::new() }
+        Feed { sender: Arc::new(sender), messages, shards_yet_to_report: SmallVec::new() }
     }
 
     pub fn sender(&self) -> &Arc<FeedSender> {
@@ -142,54 +143,54 @@ impl Feed {
     }
 
     /// Whether the memory for pushed records has run low since the last call.
-    pub fn take_has_lacked_credit(&self) -> bool {
-        self.sender.has_lacked_credit.swap(false, Relaxed)
+    pub fn take_credit_ran_low(&self) -> bool {
+        self.sender.has_credit_run_low.swap(false, Relaxed)
     }
 
     /// Sets the memory that pushed records may take to `bytes`. Does nothing if the queued records already take more.
     /// The caller must have reserved the memory.
     pub fn resize_credit(&self, bytes: usize) {
         let resized = |free: usize| (free + bytes).checked_sub(self.credit_bytes());
-        if self.sender.free_bytes.fetch_update(Relaxed, Relaxed, resized).is_ok() {
+        if self.sender.free_credit_bytes.fetch_update(Relaxed, Relaxed, resized).is_ok() {
             self.sender.credit_bytes.store(bytes, Relaxed);
         }
     }
 
     /// Waits until shards may have pushed `bytes` of records, a shard has stopped pushing a partition's records, or
     /// half of the memory for pushed records is used.
-    pub async fn until_it_has(&self, bytes: usize) {
+    pub async fn until_bytes_arrive(&self, bytes: usize) {
         // Wait for at least the size of a batch header, so that reports without records rarely end the wait. Each of
         // those counts as one byte.
-        self.messages.until_it_weighs(bytes.clamp(HEADER_BYTES, CREDIT_BYTES_MAX)).await;
+        self.messages.until_queued_weight(bytes.clamp(HEADER_BYTES, PUSH_CREDIT_BYTES_MAX)).await;
     }
 
     /// Takes the reports that shards have pushed, after waiting for those that are only announced, and joins them into
     /// one. Calls `on_report` with the shard of each. The records no longer count against the feed's reserved memory,
     /// so the caller must account for them from now on.
-    pub async fn take(&mut self, on_report: impl Fn(ShardId)) -> Report {
-        let mut all = Report::default();
+    pub async fn take_reports(&mut self, on_report: impl Fn(ShardId)) -> PushReport {
+        let mut all = PushReport::default();
         self.take_arrived(&mut all, &on_report);
-        let mut awaited = self.announced.clone();
+        let mut awaited = self.shards_yet_to_report.clone();
         while !awaited.is_empty() {
-            self.messages.until_it_weighs(1).await;
+            self.messages.until_queued_weight(1).await;
             self.take_arrived(&mut all, |shard| {
                 awaited.retain(|other| *other != shard);
                 on_report(shard);
             });
         }
-        self.sender.free_bytes.fetch_add(all.charged_bytes, Relaxed);
+        self.sender.free_credit_bytes.fetch_add(all.used_credit_bytes, Relaxed);
         all
     }
 
-    fn take_arrived(&mut self, all: &mut Report, mut on_report: impl FnMut(ShardId)) {
+    fn take_arrived(&mut self, all: &mut PushReport, mut on_report: impl FnMut(ShardId)) {
         while let Some(message) = self.messages.take() {
             match message {
-                FeedMessage::Announcement(shard) => self.announced.push(shard),
+                FeedMessage::Announcement(shard) => self.shards_yet_to_report.push(shard),
                 FeedMessage::Report(shard, report) => {
-                    self.announced.retain(|other| *other != shard);
+                    self.shards_yet_to_report.retain(|other| *other != shard);
                     all.deliveries.extend(report.deliveries);
-                    all.ended.extend(report.ended);
-                    all.charged_bytes += report.charged_bytes;
+                    all.ended_subscriptions.extend(report.ended_subscriptions);
+                    all.used_credit_bytes += report.used_credit_bytes;
                     on_report(shard);
                 }
             }
@@ -209,9 +210,9 @@ mod tests {
     const ID: SubscriptionId = SubscriptionId { slot: Slot(0), read_number: 1 };
 
     fn delivers(sender: &FeedSender, bytes: usize) -> bool {
-        let mut report = Report::default();
+        let mut report = PushReport::default();
         let is_paid =
-            sender.deliver(&mut report, ID, Fetched { records: vec![0; bytes].into(), ..Fetched::unknown(0) });
+            sender.try_add_delivery(&mut report, ID, Fetched { records: vec![0; bytes].into(), ..Fetched::unknown(0) });
         sender.send(ShardId(1), report);
         is_paid
     }
@@ -224,7 +225,7 @@ mod tests {
             [4_000, 4_000, 4_000, 0, 0].map(|bytes| delivers(feed.sender(), bytes)),
             [true, true, false, true, false]
         );
-        assert_eq!(feed.take(|_| {}).now_or_never().unwrap().deliveries.len(), 3);
+        assert_eq!(feed.take_reports(|_| {}).now_or_never().unwrap().deliveries.len(), 3);
         assert!(delivers(feed.sender(), 9_000));
         feed.resize_credit(5_000);
         assert_eq!(feed.credit_bytes(), 10_000, "the records still take the memory");
@@ -235,7 +236,7 @@ mod tests {
         let feed = Feed::new(Subscriber(ShardId(0), 1));
         feed.resize_credit(10_000);
         let ends_wait =
-            |sent, awaited| delivers(feed.sender(), sent) && feed.until_it_has(awaited).now_or_never().is_some();
+            |sent, awaited| delivers(feed.sender(), sent) && feed.until_bytes_arrive(awaited).now_or_never().is_some();
         assert!(!ends_wait(0, 1));
         assert!(!ends_wait(100, 200));
         assert!(ends_wait(100, 200));
@@ -246,11 +247,11 @@ mod tests {
     fn a_fetch_waits_for_the_reports_that_were_announced_before_it_and_for_no_others() {
         let mut feed = Feed::new(Subscriber(ShardId(0), 1));
         let sender = feed.sender().clone();
-        sender.announce(ShardId(1));
-        let mut taken = pin!(feed.take(|_| {}));
+        sender.announce_report(ShardId(1));
+        let mut taken = pin!(feed.take_reports(|_| {}));
         assert!(taken.as_mut().now_or_never().is_none());
-        sender.send(ShardId(1), Report { ended: vec![ID], ..Report::default() });
-        sender.announce(ShardId(1));
-        assert_eq!(taken.now_or_never().unwrap().ended, [ID]);
+        sender.send(ShardId(1), PushReport { ended_subscriptions: vec![ID], ..PushReport::default() });
+        sender.announce_report(ShardId(1));
+        assert_eq!(taken.now_or_never().unwrap().ended_subscriptions, [ID]);
     }
 }

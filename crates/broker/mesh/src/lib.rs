@@ -183,11 +183,11 @@ impl Mesh {
 
     /// Calls an executor, which may be this one. The message is queued when this returns, so calls keep their order.
     pub fn call<C: Call>(&self, to: Core, call: C) -> ReplyFuture<C> {
-        self.together(1).call(to, call, None)
+        self.call_group(1).call(to, call, None)
     }
 
     /// Begins a group of about `count` calls, whose replies wake this executor only once.
-    pub fn together(&self, count: usize) -> CallGroup<'_> {
+    pub fn call_group(&self, count: usize) -> CallGroup<'_> {
         let group_waker =
             (count > 1).then(|| Arc::new(WakeOnLastReply { inbox: self.0.inboxes[self.0.index].clone() }));
         CallGroup { mesh: self, group_waker }

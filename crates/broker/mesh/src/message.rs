@@ -202,7 +202,7 @@ calls! {
         /// Close connections that are slow to log in, to make room for new ones, and report the number closed.
         MakeRoom(MakeRoom) -> usize,
         /// Report the requests, bytes and records of each of the shard's clients since the last such request.
-        TakeTally(TakeTally) -> crate::tally::ShardTally,
+        TakeClientUsage(TakeClientUsage) -> crate::tally::ShardTally,
         /// Finish what is in flight, flush, write checkpoints, then reply.
         Stop(Stop) -> (),
     }
@@ -331,7 +331,7 @@ pub enum MakeRoom {
 }
 
 /// Asks a shard for the usage of its clients since the last such request.
-pub struct TakeTally;
+pub struct TakeClientUsage;
 
 /// One list for each partition of `__consumer_offsets`.
 pub type GroupStatuses = Vec<Arc<Vec<groups::GroupStatus>>>;

@@ -1,8 +1,9 @@
 //! A lock-free queue between executors that wakes its receiver only once enough has arrived. Each item has a *weight*,
 //! and the receiver says for how much weight it waits.
 //!
-//! *Invariants*: no wake-up is lost. A sender adds its weight and then reads `wake_at`; the receiver sets `wake_at` and
-//! then reads the weight. So at least one of them sees the other. The users of a queue bound its length.
+//! *Invariants*: no wake-up is lost. A sender adds its weight and then reads `wake_at_weight`; the receiver sets
+//! `wake_at_weight` and then reads the weight. So at least one of them sees the other. The users of a queue bound its
+//! length.
 //! *Why*: waking a sleeping core costs far more than passing an item to it.
 
 use std::future::poll_fn;
@@ -27,7 +28,7 @@ pub(crate) struct Receiver<T> {
 #[derive(Default)]
 struct WakeThreshold {
     sent_weight: AtomicU64,
-    wake_at: AtomicU64,
+    wake_at_weight: AtomicU64,
     waker: AtomicWaker,
 }
 
@@ -41,10 +42,10 @@ impl<T> Sender<T> {
     /// Queues `item`, and wakes the receiver if the weight that it waits for is reached. Drops the item if the receiver
     /// is gone.
     pub(crate) fn send(&self, item: T, weight: usize) {
-        let WakeThreshold { sent_weight, wake_at, waker } = &*self.threshold;
+        let WakeThreshold { sent_weight, wake_at_weight, waker } = &*self.threshold;
         let weight = weight as u64;
         let is_queued = self.items.send((item, weight)).is_ok();
-        if is_queued && weight > 0 && sent_weight.fetch_add(weight, SeqCst) + weight >= wake_at.load(SeqCst) {
+        if is_queued && weight > 0 && sent_weight.fetch_add(weight, SeqCst) + weight >= wake_at_weight.load(SeqCst) {
             waker.wake();
         }
     }
@@ -62,7 +63,7 @@ impl<T> Receiver<T> {
         loop {
             match self.take() {
                 Some(item) => return item,
-                None => self.until_it_weighs(1).await,
+                None => self.until_queued_weight(1).await,
             }
         }
     }
@@ -74,12 +75,12 @@ impl<T> Receiver<T> {
     }
 
     /// Waits until the weights of the queued items add up to at least `weight`.
-    pub(crate) async fn until_it_weighs(&self, weight: usize) {
-        let WakeThreshold { sent_weight, wake_at, waker } = &*self.threshold;
+    pub(crate) async fn until_queued_weight(&self, weight: usize) {
+        let WakeThreshold { sent_weight, wake_at_weight, waker } = &*self.threshold;
         let awaited = self.taken_weight + weight as u64;
         poll_fn(|context| {
             waker.register(context.waker());
-            wake_at.store(awaited, SeqCst);
+            wake_at_weight.store(awaited, SeqCst);
             if sent_weight.load(SeqCst) >= awaited { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
@@ -116,7 +117,7 @@ mod tests {
         assert_eq!(receiver.take(), Some(()));
         let wake_ups = Arc::<WakeUps>::default();
         let waker = Waker::from(wake_ups.clone());
-        let mut waiting = pin!(receiver.until_it_weighs(10));
+        let mut waiting = pin!(receiver.until_queued_weight(10));
         assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
         let seen = [9, 0, 1, 5].map(|weight| {
             sender.send((), weight);

@@ -11,26 +11,26 @@ use std::collections::BTreeMap;
 use extensions::load::{Client, Usage};
 
 /// The usage of one shard's clients between two collections by the admin thread.
-pub type ShardTally = Tally<256>;
-pub type BrokerTally = Tally<1024>;
+pub type ShardTally = UsageTally<256>;
+pub type BrokerTally = UsageTally<1024>;
 
 /// The usage of each client, in at most `ROWS_MAX` rows. The least busy clients are merged to stay within that.
 #[derive(Clone, Default)]
-pub struct Tally<const ROWS_MAX: usize> {
+pub struct UsageTally<const ROWS_MAX: usize> {
     rows: BTreeMap<Client, Usage>,
-    others: Usage,
+    unlisted_usage: Usage,
 }
 
-impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
+impl<const ROWS_MAX: usize> UsageTally<ROWS_MAX> {
     pub fn add(&mut self, client: Client, usage: Usage) {
         *self.rows.entry(client).or_default() += usage;
         if self.rows.len() > ROWS_MAX {
-            self.make_room();
+            self.merge_least_busy();
         }
     }
 
-    pub fn add_all<const N: usize>(&mut self, more: Tally<N>) {
-        self.others += more.others;
+    pub fn add_all<const N: usize>(&mut self, more: UsageTally<N>) {
+        self.unlisted_usage += more.unlisted_usage;
         more.rows.into_iter().for_each(|(client, usage)| self.add(client, usage));
     }
 
@@ -39,19 +39,19 @@ impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
     }
 
     /// The summed usage of the clients that were not busy enough to keep a row of their own.
-    pub fn others(&self) -> Usage {
-        self.others
+    pub fn unlisted_usage(&self) -> Usage {
+        self.unlisted_usage
     }
 
     /// Merges the least busy rows. It frees at least a quarter of all rows, so that its cost is spread over many new
     /// clients.
-    fn make_room(&mut self) {
+    fn merge_least_busy(&mut self) {
         let mut by_address = BTreeMap::<Client, Usage>::new();
-        for (client, usage) in keep_busiest(&mut self.rows, ROWS_MAX / 2) {
+        for (client, usage) in split_off_least_busy(&mut self.rows, ROWS_MAX / 2) {
             *by_address.entry(Client { client_id: None, ..client }).or_default() += usage;
         }
-        for (_, usage) in keep_busiest(&mut by_address, ROWS_MAX / 4) {
-            self.others += usage;
+        for (_, usage) in split_off_least_busy(&mut by_address, ROWS_MAX / 4) {
+            self.unlisted_usage += usage;
         }
         by_address.into_iter().for_each(|(client, usage)| self.add(client, usage));
     }
@@ -59,7 +59,7 @@ impl<const ROWS_MAX: usize> Tally<ROWS_MAX> {
 
 /// Keeps the `count` busiest clients in `rows`, and returns the others. A client is ranked by its largest fraction of
 /// the total of produced bytes, consumed bytes, requests or throttled time.
-fn keep_busiest(rows: &mut BTreeMap<Client, Usage>, count: usize) -> Vec<(Client, Usage)> {
+fn split_off_least_busy(rows: &mut BTreeMap<Client, Usage>, count: usize) -> Vec<(Client, Usage)> {
     let figures = |it: &Usage| [it.produced_bytes, it.consumed_bytes, it.requests, it.throttled_seconds];
     let mut total = Usage::default();
     rows.values().for_each(|usage| total += *usage);
@@ -100,6 +100,9 @@ mod tests {
         assert!(tally.rows.contains_key(&client("throttled", 0)));
         assert!(tally.rows[&client("late, with short connections", 0)].requests > 2400.0);
         assert!(tally.rows[&Client { client_id: None, ..client("", u32::MAX) }].requests > 9700.0);
-        assert_eq!(tally.rows.values().map(|usage| usage.requests).sum::<f64>() + tally.others.requests, 22_500.0);
+        assert_eq!(
+            tally.rows.values().map(|usage| usage.requests).sum::<f64>() + tally.unlisted_usage.requests,
+            22_500.0
+        );
     }
 }

@@ -219,7 +219,7 @@ impl Assigner {
     async fn lead(&self, id: PartitionId, partition: &Partition) -> Result<(), NotOpened> {
         let leader_epoch = partition.leader_epoch;
         let assignment = assignment(id, partition, &self.cx.image());
-        let passes_on = |leader: &Leader| leader.passes_high_watermark_to(leader_epoch, partition.partition_epoch);
+        let passes_on = |leader: &Leader| leader.carries_high_watermark_over(leader_epoch, partition.partition_epoch);
         let keeps_high_watermark = self.replicas.table().leader(id).is_some_and(passes_on);
         let goes_on = self.with_role(id, |role, effects| match role {
             Role::Leader(leading) if leading.leader.leader_epoch() == leader_epoch => {
@@ -292,7 +292,7 @@ impl Assigner {
         let offsets = *replica.role.offsets();
         let mut leader = Leader::new(leadership, offsets, &assignment, config.min_insync_replicas, self.cx.rt.now());
         if keeps_high_watermark {
-            leader.keep_high_watermark();
+            leader.on_high_watermark_carried_over();
         }
         leader.set_tier_start(replica.tier_start());
         let end_at_undeletion = replica.end_at_undeletion(&self.cx.image());

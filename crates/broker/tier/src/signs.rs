@@ -40,7 +40,7 @@ impl Signs {
 
     /// Whether this cluster should replace a sign now, before further terms make it look like another cluster's.
     pub fn is_any_fading(&self, image: &Image) -> bool {
-        self.change_ids.iter().any(|change_id| image.history().is_fading(*change_id))
+        self.change_ids.iter().any(|change_id| image.history().is_aging_out(*change_id))
     }
 
     pub(crate) fn key(&self, (term, index): (u32, u64)) -> String {

@@ -33,7 +33,7 @@ impl Context<'_> {
     }
 
     pub(crate) fn max_members(&self) -> usize {
-        membership::size_max(self.settings.max_group_size)
+        membership::members_max(self.settings.max_group_size)
     }
 
     pub(crate) fn answer(&mut self, ticket: Ticket, response: Response) {

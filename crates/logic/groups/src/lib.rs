@@ -60,7 +60,7 @@ pub use request::{
 pub use response::{
     AssignedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup, DescribedMember,
     DescribedShareGroup, DescribedShareMember, FetchedOffset, FetchedTopic, GroupType, JoinRefused, Joined,
-    JoinedMember, LeftMember, ListedGroup, PartitionResult, Response, ShareBeat, Synced, TopicResult,
+    JoinedMember, LeftMember, ListedGroup, PartitionResult, Response, ShareHeartbeatOutcome, Synced, TopicResult,
 };
 pub use settings::Settings;
 pub use topics::{KnownTopic, Topics};

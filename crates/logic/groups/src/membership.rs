@@ -8,27 +8,27 @@ use std::sync::Arc;
 
 use crate::{ConsumerBeat, Error, Now, Refusal, limits};
 
-pub(crate) const JOINS: i32 = 0;
-pub(crate) const LEAVES: i32 = -1;
+pub(crate) const JOIN_EPOCH: i32 = 0;
+pub(crate) const LEAVE_EPOCH: i32 = -1;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Session {
     /// When the member last sent a heartbeat. `None` for a member that was only replayed from the log, because a replay
     /// has no clock.
-    renewed_at: Option<u64>,
+    last_heartbeat_ms: Option<u64>,
 }
 
 impl Session {
     pub(crate) fn has_begun(self) -> bool {
-        self.renewed_at.is_some()
+        self.last_heartbeat_ms.is_some()
     }
 
     pub(crate) fn renew(&mut self, now: Now) {
-        self.renewed_at = Some(now.monotonic_ms);
+        self.last_heartbeat_ms = Some(now.monotonic_ms);
     }
 
-    pub(crate) fn ends_at(self, timeout_ms: i32) -> Option<u64> {
-        self.renewed_at.map(|at| at.saturating_add_signed(timeout_ms.max(0).into()))
+    pub(crate) fn expires_at_ms(self, timeout_ms: i32) -> Option<u64> {
+        self.last_heartbeat_ms.map(|at| at.saturating_add_signed(timeout_ms.max(0).into()))
     }
 }
 
@@ -45,13 +45,13 @@ impl SessionTimeout {
 
     /// Returns the timeout, or `longest_ms` if no heartbeat has set one yet. The caller passes the longest timeout that
     /// the group's config could have.
-    pub(crate) fn ms(self, longest_ms: i32) -> i32 {
+    pub(crate) fn ms_or(self, longest_ms: i32) -> i32 {
         self.0.unwrap_or(longest_ms)
     }
 }
 
 /// The most members that a group may have, given the broker's `setting` for the maximum size.
-pub(crate) fn size_max(setting: i32) -> usize {
+pub(crate) fn members_max(setting: i32) -> usize {
     usize::try_from(setting).unwrap_or(0).min(limits::MEMBERS)
 }
 
@@ -68,6 +68,6 @@ pub(crate) fn refuse_first_fault(checks: &[HeartbeatCheck]) -> Result<(), Refusa
 }
 
 /// The response to a member that leaves.
-pub(crate) fn left(member_id: Arc<str>, member_epoch: i32) -> ConsumerBeat {
+pub(crate) fn leave_response(member_id: Arc<str>, member_epoch: i32) -> ConsumerBeat {
     ConsumerBeat { member_id, member_epoch, heartbeat_interval_ms: 0, assignment: None }
 }

@@ -19,7 +19,7 @@ pub(crate) struct CommittedOffset {
     /// For how many seconds before `commit_timestamp_ms` the group has been committing this same offset. No record
     /// stores this. It is derived from the earlier records, so it is too low after loading a log from which compaction
     /// has removed them.
-    repeated_seconds: u32,
+    unchanged_for_seconds: u32,
     /// The offset of its record in `__consumer_offsets`.
     pub(crate) record_offset: i64,
     extras: Option<Box<Extras>>,
@@ -44,23 +44,23 @@ impl CommittedOffset {
             leader_epoch,
             topic_id,
             commit_timestamp_ms,
-            repeated_seconds: 0,
+            unchanged_for_seconds: 0,
             record_offset,
             extras,
         }
     }
 
     /// When the group first committed this offset, to the second.
-    pub(crate) fn moved_timestamp_ms(&self) -> i64 {
-        self.commit_timestamp_ms.saturating_sub(i64::from(self.repeated_seconds) * 1000)
+    pub(crate) fn first_commit_timestamp_ms(&self) -> i64 {
+        self.commit_timestamp_ms.saturating_sub(i64::from(self.unchanged_for_seconds) * 1000)
     }
 
     /// Replaces this commit with `next`, and returns the old one. If the offset is unchanged, the time of its first
     /// commit is kept.
     fn replace(&mut self, mut next: CommittedOffset) -> CommittedOffset {
         if (next.offset, next.topic_id) == (self.offset, self.topic_id) {
-            let seconds = next.commit_timestamp_ms / 1000 - self.moved_timestamp_ms() / 1000;
-            next.repeated_seconds = seconds.try_into().unwrap_or(0);
+            let seconds = next.commit_timestamp_ms / 1000 - self.first_commit_timestamp_ms() / 1000;
+            next.unchanged_for_seconds = seconds.try_into().unwrap_or(0);
         }
         std::mem::replace(self, next)
     }
@@ -213,7 +213,7 @@ mod tests {
                     topic_id: None,
                 };
                 offsets.set("t".into(), 0, Some(CommittedOffset::new(&value, 0, || TopicId([1; 16]))));
-                offsets.get("t".into(), 0).unwrap().moved_timestamp_ms() / 1000
+                offsets.get("t".into(), 0).unwrap().first_commit_timestamp_ms() / 1000
             });
         assert_eq!(moved_seconds, [1, 1, 1, 1, 9]);
     }

@@ -120,7 +120,8 @@ pub struct ShareHeartbeat<'a> {
     /// The caller has checked that the member may describe them.
     pub topics: Option<Vec<&'a str>>,
     /// The start offsets that the partitions' leaders have chosen for the group. The broker asks for them when a
-    /// heartbeat's outcome lists partitions in [`crate::ShareBeat::withheld`], and then repeats the heartbeat.
+    /// heartbeat's outcome lists partitions in [`crate::ShareHeartbeatOutcome::awaiting_start_offsets`], and then
+    /// repeats the heartbeat.
     pub starts: Starts,
 }
 

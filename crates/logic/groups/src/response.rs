@@ -36,7 +36,7 @@ pub enum Response {
     ConsumerHeartbeat(Result<ConsumerBeat, Refusal>),
     /// ConsumerGroupDescribe, for one group.
     DescribeConsumerGroup(Result<DescribedConsumerGroup, Error>),
-    ShareHeartbeat(Result<ShareBeat, Refusal>),
+    ShareHeartbeat(Result<ShareHeartbeatOutcome, Refusal>),
     /// ShareGroupDescribe, for one group.
     DescribeShareGroup(Result<DescribedShareGroup, Error>),
     /// DescribeShareGroupOffsets, for one group: sorted by topic id and partition.
@@ -200,12 +200,12 @@ pub struct ConsumerBeat {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShareBeat {
+pub struct ShareHeartbeatOutcome {
     pub beat: ConsumerBeat,
     /// The partitions that were left out of the member's assignment because the group has no start offset for them yet.
     /// The caller must get those offsets, and repeat the heartbeat with them. Each topic is identified by the id with
     /// which it was created.
-    pub withheld: Vec<PartitionId>,
+    pub awaiting_start_offsets: Vec<PartitionId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -44,7 +44,7 @@ mod tiers;
 use access::Access;
 pub use acls::Acls;
 pub use balance::DRAINING;
-pub(crate) use balance::{CountsByBroker, is_true};
+pub(crate) use balance::{PartitionCountsByBroker, is_true};
 pub use delta::Delta;
 pub use history::{History, HistoryRelation};
 pub use members::Member;
@@ -52,7 +52,7 @@ use members::Members;
 pub use names::Listing;
 pub(crate) use ordered_map::OrderedMap;
 pub use quotas::Quotas;
-pub(crate) use shard_counts::{BrokerShards, CountsByShard};
+pub(crate) use shard_counts::{BrokerShards, PartitionCountsByShard};
 pub use shard_map::ShardMap;
 pub use sites::{ACTIVE_SITE, PLACEMENT, Placement, SiteReplicas, site_of};
 pub use snapshot::ImageError;
@@ -241,8 +241,8 @@ pub struct Image {
     /// Number of partitions that each broker leads. Derived from `topics`, like `partition_count`.
     leader_counts: Arc<BTreeMap<BrokerId, usize>>,
     replica_counts: Arc<BTreeMap<BrokerId, usize>>,
-    broker_counts: Arc<CountsByBroker>,
-    shard_counts: Arc<CountsByShard>,
+    counts_by_broker: Arc<PartitionCountsByBroker>,
+    counts_by_shard: Arc<PartitionCountsByShard>,
     /// The prefix of each topic's directories. Derived from `topics`, too.
     directories: OrderedMap<(Arc<str>, TopicId), ()>,
     /// The partitions with a reassignment in progress. Derived from `topics`, too.
@@ -280,8 +280,8 @@ impl Image {
             partition_count: 0,
             leader_counts: Arc::default(),
             replica_counts: Arc::default(),
-            broker_counts: Arc::default(),
-            shard_counts: Arc::default(),
+            counts_by_broker: Arc::default(),
+            counts_by_shard: Arc::default(),
             directories: OrderedMap::default(),
             moving: OrderedMap::default(),
         }

@@ -42,7 +42,7 @@ struct Span {
     offsets: Range<i64>,
     /// Those that have ended.
     deliveries: u16,
-    ending: DeliveryEnd,
+    delivery_end: DeliveryEnd,
     lock: Option<Lock>,
 }
 
@@ -82,15 +82,15 @@ fn count(offsets: &Range<i64>) -> usize {
 
 impl Span {
     fn new(offsets: Range<i64>, deliveries: u16) -> Span {
-        Span { offsets, deliveries, ending: DeliveryEnd::Unanswered, lock: None }
+        Span { offsets, deliveries, delivery_end: DeliveryEnd::Unanswered, lock: None }
     }
 
     /// Unlocks the records, and counts their delivery. The delivery limit is applied only here, so a record that waits
     /// while the limit is lowered gets one more delivery.
-    fn end_delivery(&mut self, ending: DeliveryEnd, delivery_limit: u16) {
+    fn end_delivery(&mut self, delivery_end: DeliveryEnd, delivery_limit: u16) {
         self.lock = None;
         self.deliveries = self.deliveries.saturating_add(1);
-        self.ending = if self.deliveries < delivery_limit { ending } else { DeliveryEnd::Exhausted };
+        self.delivery_end = if self.deliveries < delivery_limit { delivery_end } else { DeliveryEnd::Exhausted };
     }
 
     /// [`Queue::normalize`] then removes the span.
@@ -273,7 +273,7 @@ impl Queue {
             if span.lock.is_none() {
                 let before = span.offsets.start;
                 span.offsets.start = before.max(self.log_start_offset);
-                if span.ending == DeliveryEnd::Exhausted && !span.offsets.is_empty() {
+                if span.delivery_end == DeliveryEnd::Exhausted && !span.offsets.is_empty() {
                     self.tally.given_up.push(span.offsets.clone());
                     span.finish();
                 }
@@ -282,7 +282,7 @@ impl Queue {
             !span.offsets.is_empty()
         });
         self.spans.dedup_by(|next, one| {
-            (one.deliveries, one.ending, one.lock) == (next.deliveries, next.ending, next.lock)
+            (one.deliveries, one.delivery_end, one.lock) == (next.deliveries, next.delivery_end, next.lock)
                 && join(&mut one.offsets, &next.offsets)
         });
         self.spans.shrink_to(2 * self.spans.len() + 16);

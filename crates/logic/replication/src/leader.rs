@@ -61,14 +61,14 @@ pub struct Leader {
     epoch_start_offset: i64,
     /// Whether this leadership began with the high watermark of this broker's previous one, so that no earlier leader
     /// can have had a higher one.
-    has_kept_high_watermark: bool,
+    is_high_watermark_carried_over: bool,
     offsets: ReplicaOffsets,
     isr: Isr,
     /// Boxed, because few leaders have one.
     probation: Option<Box<Probation>>,
     flushed_waiters: ProduceWaiters,
     replicated_waiters: ProduceWaiters,
-    fetches: BTreeSet<FetchTicket>,
+    waiting_fetches: BTreeSet<FetchTicket>,
     /// Where the partition begins, if it has records in the store.
     tier_start: Option<LogStartOffset>,
     /// How long followers may take to acknowledge while no controller is known; `None`: a controller is known.
@@ -98,14 +98,14 @@ impl Leader {
         let mut leader = Leader {
             leadership,
             epoch_start_offset,
-            has_kept_high_watermark: false,
+            is_high_watermark_carried_over: false,
             offsets,
             isr: Isr::new(broker, assignment, offsets.log_start(), min_insync, lag_limits, injected, now),
             probation,
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
             tier_start: None,
-            fetches: BTreeSet::new(),
+            waiting_fetches: BTreeSet::new(),
             ack_timeout: None,
             is_deserted: false,
         };
@@ -137,7 +137,7 @@ impl Leader {
     /// Whether consumers may be told the latest offset. A new leader's high watermark may at first be below its
     /// predecessor's (KIP-207).
     pub fn knows_high_watermark(&self) -> bool {
-        self.has_committed_earlier_epochs() || self.serves() && self.has_kept_high_watermark
+        self.has_committed_earlier_epochs() || self.serves() && self.is_high_watermark_carried_over
     }
 
     /// Whether all records from before this leadership are below the high watermark.
@@ -148,16 +148,16 @@ impl Leader {
     /// Whether the high watermark stays valid if this broker leads the partition again, with these epochs. That
     /// requires that no other broker has led in between. This broker may have missed metadata updates, so the leader
     /// epoch or the partition epoch must be exactly one higher than now.
-    pub fn passes_high_watermark_to(&self, leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> bool {
+    pub fn carries_high_watermark_over(&self, leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> bool {
         let is_next =
             leader_epoch.0 - 1 == self.leader_epoch().0 || partition_epoch.0 - 1 == self.isr.partition_epoch().0;
         is_next && self.knows_high_watermark()
     }
 
     /// Records that this broker also led the partition directly before this leader epoch, and that its high watermark
-    /// is [still valid](Leader::passes_high_watermark_to).
-    pub fn keep_high_watermark(&mut self) {
-        self.has_kept_high_watermark = true;
+    /// is [still valid](Leader::carries_high_watermark_over).
+    pub fn on_high_watermark_carried_over(&mut self) {
+        self.is_high_watermark_carried_over = true;
     }
 
     pub fn admit(&self, acks: Acks) -> Result<(), NotEnoughReplicas> {
@@ -331,7 +331,7 @@ impl Leader {
     }
 
     pub fn wake_fetches(&self, fx: &mut Effects) {
-        fx.extend(self.fetches.iter().copied().map(Effect::Wake));
+        fx.extend(self.waiting_fetches.iter().copied().map(Effect::Wake));
     }
 
     pub fn set_tier_start(&mut self, start: Option<LogStartOffset>) {
@@ -384,12 +384,12 @@ impl Leader {
 
     /// Registers a waiting fetch, which is woken whenever the high watermark moves, until [`Leader::on_fetch_left`].
     pub fn on_fetch_parked(&mut self, ticket: FetchTicket) {
-        self.fetches.insert(ticket);
+        self.waiting_fetches.insert(ticket);
     }
 
     /// Unregisters a fetch that has stopped waiting.
     pub fn on_fetch_left(&mut self, ticket: FetchTicket) {
-        self.fetches.remove(&ticket);
+        self.waiting_fetches.remove(&ticket);
     }
 
     /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that

@@ -31,7 +31,7 @@ const PREVIOUS_ID_TAG: u32 = 0;
 const NEXT_ID_TAG: u32 = 1;
 const PROTOCOL_TAG: u32 = 2;
 const PREDECESSOR_TAG: u32 = 10_000;
-const REFUSED_ADD_TAG: u32 = 10_001;
+const REFUSED_ADD_PARTITIONS_TAG: u32 = 10_001;
 const TOPIC_ID_TAG: u32 = 10_000;
 
 /// `None` gives a tombstone.
@@ -63,7 +63,7 @@ fn encode_value(state: &State) -> Vec<u8> {
         (NEXT_ID_TAG, next_id.as_ref().map(|bytes| &bytes[..])),
         (PROTOCOL_TAG, state.is_v2.then_some(&[0, 2][..])),
         (PREDECESSOR_TAG, predecessor.as_ref().map(|bytes| &bytes[..])),
-        (REFUSED_ADD_TAG, state.has_refused_add.then_some(&[][..])),
+        (REFUSED_ADD_PARTITIONS_TAG, state.has_refused_add_partitions.then_some(&[][..])),
     ];
     put_tags(&mut out, &tags);
     out
@@ -93,13 +93,15 @@ pub fn decode_value(value: &[u8]) -> Result<State, Malformed> {
     if reader.i16()? != VALUE_VERSION {
         return Err(Malformed("the version of the value is unknown"));
     }
-    let (producer, timeout_ms, [status]) = (read_producer(&mut reader)?, reader.i32()?, reader.array()?);
+    let producer = read_producer(&mut reader)?;
+    let timeout_ms = reader.i32()?;
+    let [status] = reader.array()?;
     let status = *Status::ALL.get(usize::from(status)).ok_or(Malformed("the status is unknown"))?;
     let partitions = Partitions(reader.nullable_list(read_topic)?);
     let updated_ms = reader.i64()?;
     let started_ms = reader.i64()?;
     let [next_id, protocol, predecessor, refused_add] = reader
-        .some_tagged_fields([NEXT_ID_TAG, PROTOCOL_TAG, PREDECESSOR_TAG, REFUSED_ADD_TAG])?
+        .some_tagged_fields([NEXT_ID_TAG, PROTOCOL_TAG, PREDECESSOR_TAG, REFUSED_ADD_PARTITIONS_TAG])?
         .map(|it| it.map(Reader::flexible));
     let next_id = next_id.map(|mut it| it.i64()).transpose()?.filter(|id| *id >= 0).map(ProducerId);
     let is_v2 = protocol.map(|mut it| it.i16()).transpose()? >= Some(2);
@@ -112,7 +114,7 @@ pub fn decode_value(value: &[u8]) -> Result<State, Malformed> {
         status,
         partitions,
         is_v2,
-        has_refused_add: refused_add.is_some(),
+        has_refused_add_partitions: refused_add.is_some(),
         updated_ms,
         started_ms,
     })

@@ -76,7 +76,7 @@ impl Draft {
             status: Status::Empty,
             partitions: Partitions::default(),
             is_v2: false,
-            has_refused_add: false,
+            has_refused_add_partitions: false,
             updated_ms: self.wall_ms,
             started_ms: -1,
         });
@@ -118,7 +118,9 @@ impl Draft {
             Status::Prepare(Outcome::Commit) => return Ok(Poll::Pending),
             // Keep the previous transaction committed, and only note the refusal. The refused AddPartitionsToTxn may be
             // a delayed duplicate from that transaction, and not the start of a new one.
-            Status::Complete(Outcome::Commit) if !self.bug_abort_on_refused_add => self.note_refused_add(true),
+            Status::Complete(Outcome::Commit) if !self.bug_abort_on_refused_add => {
+                self.set_refused_add_partitions(true)
+            }
             Status::Empty | Status::Complete(Outcome::Commit) => self.change(|state| {
                 state.started_ms = state.updated_ms;
                 state.predecessor = None;
@@ -130,9 +132,9 @@ impl Draft {
         Ok(Poll::Ready(()))
     }
 
-    fn note_refused_add(&mut self, has_refused_add: bool) {
-        if self.state.as_ref().is_some_and(|state| state.has_refused_add != has_refused_add) {
-            self.change(|state| state.has_refused_add = has_refused_add);
+    fn set_refused_add_partitions(&mut self, has_refused_add_partitions: bool) {
+        if self.state.as_ref().is_some_and(|state| state.has_refused_add_partitions != has_refused_add_partitions) {
+            self.change(|state| state.has_refused_add_partitions = has_refused_add_partitions);
         }
     }
 
@@ -179,12 +181,12 @@ impl Draft {
             // This is a retry of the last EndTxn, so the producer has begun no new transaction. Any AddPartitionsToTxn
             // that was refused since was a delayed duplicate, and can be forgotten.
             Status::Prepare(outcome) | Status::Complete(outcome) if outcome == request.outcome => {
-                self.note_refused_add(false)
+                self.set_refused_add_partitions(false)
             }
             // Refuse the abort, because it may be meant for the last transaction, which is committed. It may also be
             // meant for a new transaction whose first AddPartitionsToTxn was refused. For that case, choose an error
             // from which the client recovers with a new producer epoch (KIP-360).
-            Status::Complete(_) if state.has_refused_add => return Err(Error::InvalidProducerIdMapping),
+            Status::Complete(_) if state.has_refused_add_partitions => return Err(Error::InvalidProducerIdMapping),
             Status::Empty | Status::Prepare(_) | Status::Complete(_) => return Err(Error::InvalidTxnState),
         }
         Ok(Poll::Ready(request.producer))
@@ -265,7 +267,7 @@ impl Draft {
         let state = self.state.as_mut().expect("only InitProducerId changes an unknown id");
         state.updated_ms = self.wall_ms;
         change(state);
-        state.has_refused_add &= state.status == Status::Complete(Outcome::Commit);
+        state.has_refused_add_partitions &= state.status == Status::Complete(Outcome::Commit);
         self.is_changed = true;
     }
 

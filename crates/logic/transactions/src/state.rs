@@ -21,7 +21,7 @@ pub struct State {
     pub partitions: Partitions,
     pub is_v2: bool,
     /// Whether the latest transaction is committed, and an AddPartitionsToTxn of its producer has been refused since.
-    pub has_refused_add: bool,
+    pub has_refused_add_partitions: bool,
     pub updated_ms: i64,
     /// When the latest transaction began; -1 if there was none.
     pub started_ms: i64,

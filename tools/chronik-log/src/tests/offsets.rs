@@ -153,7 +153,7 @@ fn the_states_of_transactions_are_decoded() {
         status: Status::Prepare(Outcome::Commit),
         partitions: Partitions([(model::TopicId(Default::default()), topic)].into()),
         is_v2: true,
-        has_refused_add: false,
+        has_refused_add_partitions: false,
         updated_ms: 20,
         started_ms: 10,
     };

@@ -47,7 +47,7 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
             if offset.offset >= 0 {
                 row.facts.committed = Some(offset.offset);
                 row.commit_ms = Some(offset.commit_timestamp_ms);
-                row.moved_ms = Some(offset.moved_timestamp_ms);
+                row.moved_ms = Some(offset.first_commit_timestamp_ms);
             }
         }
     }

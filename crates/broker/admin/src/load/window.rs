@@ -102,7 +102,7 @@ impl LoadWindow {
         let all = Busiest {
             seconds,
             clients: clients.collect(),
-            other_clients: tally.others() / seconds,
+            other_clients: tally.unlisted_usage() / seconds,
             topics: self.topics(seconds),
             shards: self.shards(now),
             troubles: self.saturation(now).into_iter().collect(),

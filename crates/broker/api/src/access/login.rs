@@ -33,7 +33,7 @@ const QUEUED_GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct Login {
     phase: RefCell<Phase>,
     grant: Cell<Option<Grant>>,
-    was_rejected: Cell<bool>,
+    had_wrong_credentials: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -81,11 +81,11 @@ impl Login {
     }
 
     /// Whether the client's credentials were found to be wrong. The client itself learns that only after a delay.
-    pub(crate) fn was_rejected(&self) -> bool {
-        self.was_rejected.get()
+    pub(crate) fn had_wrong_credentials(&self) -> bool {
+        self.had_wrong_credentials.get()
     }
 
-    pub(crate) fn is_exchanging(&self) -> bool {
+    pub(crate) fn is_in_sasl_exchange(&self) -> bool {
         matches!(*self.phase.borrow(), Phase::Exchanging { .. })
     }
 
@@ -156,12 +156,14 @@ pub(crate) async fn step(
             return Ok(Err((ResponseError::IllegalSaslState, "SaslHandshake must come first")));
         }
     };
-    let (security, listener, image, now_ms) =
-        (broker.security.clone(), session.listener, broker.image(), broker.rt.wall_ms());
+    let security = broker.security.clone();
+    let listener = session.listener;
+    let image = broker.image();
+    let now_ms = broker.rt.wall_ms();
     let work = move || (security.step(listener, &mut exchange, &token, &image, now_ms), exchange);
     let (step, exchange) = match mechanism {
         Mechanism::Gssapi => {
-            broker.rt.call_library(work).await.map_err(|why| on_library_error(broker, session, why))?
+            broker.rt.call_library(work).await.map_err(|why| on_kerberos_library_error(broker, session, why))?
         }
         _ => broker.rt.compute(Urgency::Client, work).await.ok_or(Close::TooManyLogins)?,
     };
@@ -171,8 +173,10 @@ pub(crate) async fn step(
             return Ok(Ok(Reply { token, lifetime: Duration::ZERO }));
         }
         Step::Done { reply, user, expires_ms } if session.log_in(broker, &user, mechanism.name()) => {
-            let (now, lifetime) = (broker.rt.now(), lifetime(sasl.reauth_ms, expires_ms, broker.rt.wall_ms()));
-            let (expires, renewed) = (lifetime.map(|lifetime| now.after(lifetime)), login.is_granted().then_some(now));
+            let now = broker.rt.now();
+            let lifetime = lifetime(sasl.reauth_ms, expires_ms, broker.rt.wall_ms());
+            let expires = lifetime.map(|lifetime| now.after(lifetime));
+            let renewed = login.is_granted().then_some(now);
             login.grant.set(Some(Grant { mechanism, expires, renewed }));
             login.phase.replace(Phase::Idle);
             return Ok(Ok(Reply { token: reply, lifetime: lifetime.unwrap_or_default() }));
@@ -181,7 +185,7 @@ pub(crate) async fn step(
         Step::Failed { user, reason, notice } => (user, reason, notice),
     };
     session.on_failed_login(broker, user.as_deref(), &format!("{}: {reason}", mechanism.name()));
-    login.was_rejected.set(true);
+    login.had_wrong_credentials.set(true);
     broker.rt.sleep(broker.config.security.failed_login_delay).await;
     if exchange.has_failed_transiently() {
         // Close without a response. The Java client treats an authentication error as fatal, but reconnects after a
@@ -195,7 +199,7 @@ pub(crate) async fn step(
 
 /// Returns the reason for closing a connection whose token the Kerberos library was too busy or too blocked to check.
 /// The client gets no error response, so that it tries again.
-fn on_library_error(broker: &Broker, session: &Session, why: LibraryCallError) -> Close {
+fn on_kerberos_library_error(broker: &Broker, session: &Session, why: LibraryCallError) -> Close {
     match why {
         LibraryCallError::Busy => Close::TooManyLogins,
         LibraryCallError::Blocked => {

@@ -121,7 +121,7 @@ async fn fetch_of_groups(
     serve: impl AsyncFnOnce(OffsetFetchRequest) -> OffsetFetchResponse,
 ) -> OffsetFetchResponse {
     // The response then has exactly the request's groups, in their order.
-    offset_fetch::drop_repetitions(&access.0.broker, &mut request).await;
+    offset_fetch::drop_duplicate_partitions(&access.0.broker, &mut request).await;
     let denied_groups = take_denied(&mut request.groups, |it| access.permits(Operation::Describe, group(&it.group_id)));
     let is_allowed = |it: &OffsetFetchRequestTopics| access.permits(Operation::Describe, topic(&it.name));
     let denied_topics =

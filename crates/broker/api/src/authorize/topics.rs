@@ -20,7 +20,7 @@ use crate::tags;
 use crate::topics::{create_topics, describe_topic_partitions, metadata};
 
 impl Authorize for MetadataRequest {
-    type Answer = Result<metadata::Listing, Close>;
+    type Answer = Result<metadata::PartlyEncodedResponse, Close>;
 
     async fn guard(mut self, access: Access<'_>, serve: impl AsyncFnOnce(Self) -> Self::Answer) -> Self::Answer {
         let wants_all = self.topics.as_ref().is_none_or(|topics| topics.is_empty() && access.version() == 0);
@@ -40,7 +40,7 @@ impl Authorize for MetadataRequest {
             access.restrict(&mut it.authorized_operations, topic(it.name.as_deref().map_or("", |name| name)));
             pauses.count().await;
         }
-        access.restrict(&mut response.cluster.cluster_authorized_operations, THE_CLUSTER);
+        access.restrict(&mut response.without_topics.cluster_authorized_operations, THE_CLUSTER);
         for it in denied {
             // Before version 12, the name must not be null.
             let name = it.name.filter(|_| it.topic_id.is_nil()).or((access.version() < 12).then(TopicName::default));

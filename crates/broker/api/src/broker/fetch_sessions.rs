@@ -1,9 +1,9 @@
 //! The memory budget for the fetch sessions and the share sessions of one shard's connections.
 //!
 //! *Why* no session is evicted for a new one: each session ends with its connection. An ordinary consumer works without
-//! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free. Unnamed sessions and the
-//! credit of feeds, which no client has asked for, have a separate budget (`fetch_feeds`), so that they cannot displace
-//! either kind of session.
+//! a session. A share consumer does not, so fetch sessions leave an eighth of the budget free. Implicit sessions and
+//! the credit of feeds, which no client has asked for, have a separate budget (`fetch_feeds`), so that they cannot
+//! displace either kind of session.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -16,7 +16,7 @@ pub(crate) struct FetchSessions(Rc<Budget>);
 struct Budget {
     shard: Rc<Shard>,
     used_bytes: Cell<usize>,
-    optional_bytes: Cell<usize>,
+    used_optional_bytes: Cell<usize>,
     last_number: Cell<u64>,
 }
 
@@ -44,7 +44,7 @@ impl FetchSessions {
         FetchSessions(Rc::new(Budget {
             shard,
             used_bytes: Cell::new(0),
-            optional_bytes: Cell::new(0),
+            used_optional_bytes: Cell::new(0),
             last_number: Cell::new(0),
         }))
     }
@@ -58,8 +58,8 @@ impl FetchSessions {
     }
 
     /// The free bytes in the budget for [`SessionKind::Optional`].
-    pub(crate) fn spare_bytes(&self) -> usize {
-        self.bytes_max(SessionKind::Optional).saturating_sub(self.0.optional_bytes.get())
+    pub(crate) fn free_optional_bytes(&self) -> usize {
+        self.bytes_max(SessionKind::Optional).saturating_sub(self.0.used_optional_bytes.get())
     }
 
     /// A number that this shard has not used before.
@@ -81,7 +81,7 @@ impl FetchSessions {
         let metrics = &self.0.shard.cx.metrics;
         let (used_bytes, gauge) = match kind {
             SessionKind::Fetch | SessionKind::Share => (&self.0.used_bytes, &metrics.session_memory),
-            SessionKind::Optional => (&self.0.optional_bytes, &metrics.feed_memory),
+            SessionKind::Optional => (&self.0.used_optional_bytes, &metrics.feed_memory),
         };
         let used = used_bytes.get() - returned_bytes + taken_bytes;
         if used > self.bytes_max(kind) && taken_bytes > returned_bytes {

@@ -84,8 +84,8 @@ pub(crate) async fn lags(context: &RequestContext, question: &[u8]) -> Result<By
 }
 
 /// Answers a client's question for this broker's load: its counters, and its busiest clients, topics and shards.
-pub(crate) async fn load(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
-    ask_admin_thread(context, question, &context.broker.admin.loads).await
+pub(crate) async fn broker_load(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
+    ask_admin_thread(context, question, &context.broker.admin.broker_load).await
 }
 
 async fn ask_admin_thread<Q: DeserializeOwned>(

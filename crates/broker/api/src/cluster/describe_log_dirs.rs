@@ -58,7 +58,7 @@ pub(crate) async fn run(context: &RequestContext, request: DescribeLogDirsReques
             listed.unknown_tagged_fields.extend(remote(&image, id).filter(|_| context.header.version >= 2));
             Some((id, listed))
         });
-        result.topics = topics(&image, logs, is_wanted, broker.rt.pauses()).await;
+        result.topics = group_by_topic(&image, logs, is_wanted, broker.rt.pauses()).await;
         if context.header.version >= 2 && dir.is_at_limit() {
             result.unknown_tagged_fields.insert(AT_LIMIT_TAG, Bytes::new());
         }
@@ -68,7 +68,8 @@ pub(crate) async fn run(context: &RequestContext, request: DescribeLogDirsReques
         if context.header.version >= 4
             && let Some(space) = dir.space().await
         {
-            (result.total_bytes, result.usable_bytes) = (signed(space.total_bytes), signed(space.free_bytes));
+            result.total_bytes = signed(space.total_bytes);
+            result.usable_bytes = signed(space.free_bytes);
         }
         results.push(result);
     }
@@ -109,7 +110,7 @@ fn listed(log: &LogSize, moving: Option<&DirectoryMove>, dir: Uuid) -> Option<(P
     [from, to].contains(&dir).then_some((log.partition, partition))
 }
 
-async fn topics(
+async fn group_by_topic(
     image: &Image,
     logs: impl Iterator<Item = (PartitionId, DescribeLogDirsPartition)>,
     is_wanted: impl Fn(&str, i32) -> bool,

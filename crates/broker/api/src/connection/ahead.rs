@@ -15,40 +15,41 @@ use crate::{Close, EncodedResponse, Pending};
 
 /// Starts a queued request, if its API may run concurrently with earlier requests and there is spare memory for it.
 /// Returns whether the request has started, now or earlier.
-pub(super) fn try_start(broker: &Broker, connection: &Connection, request: &mut InFlight) -> bool {
-    let InFlight { pending: Pending::Overlapping(request), held: RequestPermits { overlap, .. } } = request else {
+pub(super) fn try_start_concurrently(broker: &Broker, connection: &Connection, request: &mut InFlight) -> bool {
+    let InFlight { pending: Pending::Overlapping(request), held: RequestPermits { concurrent_memory, .. } } = request
+    else {
         return false;
     };
     if !request.has_started()
-        && request.bytes <= connection.overlap_bytes.total()
-        && let Some(of_connection) = connection.overlap_bytes.try_acquire(request.bytes)
-        && let Some(of_shard) = broker.memory.decoded.try_acquire_spare(request.bytes)
+        && request.memory_bytes <= connection.concurrent_request_memory.total()
+        && let Some(of_connection) = connection.concurrent_request_memory.try_acquire(request.memory_bytes)
+        && let Some(of_shard) = broker.memory.decoded.try_acquire_spare(request.memory_bytes)
     {
-        *overlap = Some([of_connection, of_shard]);
-        request.give_turn();
+        *concurrent_memory = Some([of_connection, of_shard]);
+        request.let_start();
     }
     request.has_started()
 }
 
 /// Waits for the response to the connection's oldest unanswered request. Meanwhile it starts the following requests, as
 /// far as they may run concurrently.
-pub(super) async fn respond(
+pub(super) async fn await_oldest_response(
     broker: &Broker,
     connection: &Connection,
     oldest: &mut Pending,
 ) -> Result<EncodedResponse, Close> {
-    if !poll_fn(|context| poll_turn(oldest, context)).await {
+    if !poll_fn(|context| poll_next_may_start(oldest, context)).await {
         return oldest.await;
     }
     let responses = &connection.responses;
-    if responses.passed() == 0 {
-        responses.on_passed();
+    if responses.requests_letting_next_start() == 0 {
+        responses.on_next_may_start();
     }
     let start_others = async {
         // Subtract 1 to get an index into the queue: the count includes the oldest request, which the writer has
         // already taken out of the queue.
-        while run_turn(broker, connection, responses.passed() - 1).await {
-            responses.on_passed();
+        while run_until_next_may_start(broker, connection, responses.requests_letting_next_start() - 1).await {
+            responses.on_next_may_start();
             broker.rt.yield_if_needed().await;
         }
         pending().await
@@ -58,21 +59,21 @@ pub(super) async fn respond(
 
 /// Runs the request at `index` of the queue until the next request may start. Returns false if the next one must wait
 /// for the earlier responses instead. It is safe to cancel this future.
-async fn run_turn(broker: &Broker, connection: &Connection, index: usize) -> bool {
+async fn run_until_next_may_start(broker: &Broker, connection: &Connection, index: usize) -> bool {
     let responses = &connection.responses;
     responses.until_queued(index).await;
-    if !responses.with_queued(index, |request| try_start(broker, connection, request)) {
+    if !responses.with_queued(index, |request| try_start_concurrently(broker, connection, request)) {
         return false;
     }
     if broker.config.injected.overtake_commits && index == 0 {
         return true;
     }
-    poll_fn(|context| responses.with_queued(index, |request| poll_turn(&mut request.pending, context))).await
+    poll_fn(|context| responses.with_queued(index, |request| poll_next_may_start(&mut request.pending, context))).await
 }
 
-fn poll_turn(request: &mut Pending, context: &mut Context<'_>) -> Poll<bool> {
+fn poll_next_may_start(request: &mut Pending, context: &mut Context<'_>) -> Poll<bool> {
     match request {
-        Pending::Overlapping(request) if request.has_started() => request.poll_turn(context),
+        Pending::Overlapping(request) if request.has_started() => request.poll_next_may_start(context),
         _ => Poll::Ready(false),
     }
 }

@@ -24,11 +24,11 @@ use crate::{Close, CloseAfter, Session};
 
 const REQUESTS_MAX: usize = 8;
 /// A login request up to this size needs no memory budget, because it fits the buffer that every connection has.
-const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
+const UNBUDGETED_REQUEST_BYTES_MAX: usize = 4 << 10;
 
 /// Runs the TLS handshake and the SASL login that the listener requires, and returns the connection's streams. Returns
 /// `None` if the connection must be closed.
-pub(super) async fn admit(
+pub(super) async fn handshake_and_log_in(
     broker: &Rc<Broker>,
     newcomers: &Newcomers,
     connection: &Rc<Connection>,
@@ -39,7 +39,7 @@ pub(super) async fn admit(
     if listener.tls.is_none() && listener.sasl.is_none() {
         return Some(framed(halves));
     }
-    let newcomer = newcomers.enter(broker, connection.clone());
+    let newcomer = newcomers.register(broker, connection.clone());
     let admitted = async {
         let (mut frames, mut write) = framed(shake_hands(broker, &newcomer, session, halves).await?);
         if let Some(sasl) = &listener.sasl {
@@ -54,7 +54,7 @@ pub(super) async fn admit(
     };
     // Boxed, so that a connection does not keep this much state for its whole life.
     let outcome = Box::pin(or(ended, or(admitted, timed_out))).await;
-    outcome.inspect_err(|why| connection.on_closed(broker, why)).ok()?
+    outcome.inspect_err(|why| connection.count_and_log_close(broker, why)).ok()?
 }
 
 async fn log_in(
@@ -68,9 +68,10 @@ async fn log_in(
     let client_left = || FrameError::Io(io::ErrorKind::UnexpectedEof.into());
     for _ in 0..REQUESTS_MAX {
         let bytes = frames.next_length().await?.ok_or_else(client_left)?;
-        let checked = super::check_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"));
+        let checked =
+            super::check_request_size(broker, bytes, (sasl.request_bytes_max, "sasl.server.max.receive.size"));
         if let Err(why) = &checked
-            && session.login.is_exchanging()
+            && session.login.is_in_sasl_exchange()
         {
             session.on_failed_login(broker, None, &why.to_string());
         }
@@ -91,10 +92,10 @@ async fn log_in(
         // Stop working on the login if the client disconnects while it waits for the answer. The connection then no
         // longer counts against the limits, and its queued check of the credentials does not delay other logins.
         let abandoned = async {
-            frames.until_ended(SMALL_REQUEST_BYTES_MAX).await;
+            frames.until_ended(UNBUDGETED_REQUEST_BYTES_MAX).await;
             // After a wrong password, keep the connection for the whole delay of a failed login, even though the client
             // has left. Otherwise a client could guess passwords faster by reconnecting.
-            if session.login.was_rejected() { pending().await } else { None }
+            if session.login.had_wrong_credentials() { pending().await } else { None }
         };
         let (response, close_after) = or(answered, abandoned).await.ok_or_else(client_left)??;
         drop((held, timeout_pause));
@@ -115,18 +116,18 @@ async fn read_body(
     frames: &mut FrameReader,
     bytes: usize,
 ) -> Result<(Bytes, Option<Permit>), FrameError> {
-    if bytes <= SMALL_REQUEST_BYTES_MAX {
+    if bytes <= UNBUDGETED_REQUEST_BYTES_MAX {
         return Ok((frames.body(bytes).await?, None));
     }
     // Wait for the first bytes of the body, so that a client cannot reserve memory just by sending a large length.
-    frames.peek(SMALL_REQUEST_BYTES_MAX).await?;
-    let held = newcomer.admit_large(bytes).await;
+    frames.peek(UNBUDGETED_REQUEST_BYTES_MAX).await?;
+    let held = newcomer.admit_large_request(bytes).await;
     let frame = frames.body(bytes).await?;
-    newcomer.on_complete();
+    newcomer.on_message_complete();
     Ok((frame, Some(held)))
 }
 
-/// The reader has no size limit: `log_in` and `read_one` call `check_size`, whose error names the limit.
+/// The reader has no size limit: `log_in` and `read_one` call `check_request_size`, whose error names the limit.
 fn framed((read, write): (ReadHalf, WriteHalf)) -> (FrameReader, WriteHalf) {
     (FrameReader::new(read, usize::MAX), write)
 }
@@ -144,7 +145,7 @@ async fn shake_hands(
         session.on_failed_login(broker, user, reason);
         CloseCause::from(Close::LoginFailed)
     };
-    let admit = async |step| newcomer.admit_step(step).await;
+    let admit = async |step| newcomer.admit_tls_step(step).await;
     let (read, write, certificate) =
         tls::accept(&broker.rt, halves, config, Urgency::Client, admit).await.map_err(|error| {
             // Only invalid TLS data counts as a failed login. Other errors may be a load balancer's health check, which
@@ -161,7 +162,7 @@ async fn shake_hands(
                 FrameError::Io(error).into()
             }
         })?;
-    newcomer.on_complete();
+    newcomer.on_message_complete();
     if let Some(certificate) = certificate.filter(|_| broker.config.process.listeners[session.listener].sasl.is_none())
     {
         let subject =

@@ -48,7 +48,7 @@ pub(super) enum CloseCause {
 impl CloseCause {
     /// The label under which the metrics count this close. `None` if the client or the network has ended the
     /// connection.
-    fn reason(&self) -> Option<CloseReason> {
+    fn metrics_reason(&self) -> Option<CloseReason> {
         Some(match self {
             // Do not count I/O errors, because the client or the network causes them. The exception is `InvalidData`,
             // with which TLS reports an invalid record from the client.
@@ -80,15 +80,15 @@ impl CloseCause {
 impl Connection {
     /// Ends the connection, whatever it is doing.
     pub(super) fn close(&self, broker: &Broker, why: &CloseCause) {
-        self.on_closed(broker, why);
+        self.count_and_log_close(broker, why);
         self.end();
     }
 
     /// Counts the reason for the close in the metrics, and logs it. The log line has debug level, unless the reason is
     /// something that an operator or the client's developer can fix.
-    pub(super) fn on_closed(&self, broker: &Broker, why: &CloseCause) {
-        if !self.is_closing.replace(true)
-            && let Some(reason) = why.reason()
+    pub(super) fn count_and_log_close(&self, broker: &Broker, why: &CloseCause) {
+        if !self.is_close_counted.replace(true)
+            && let Some(reason) = why.metrics_reason()
         {
             broker.metrics.connections_closed.of(reason).add(1);
         }

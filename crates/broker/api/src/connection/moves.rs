@@ -134,19 +134,19 @@ pub(super) fn pack(
     connection: Rc<Connection>,
     write: WriteHalf,
 ) -> Option<(ShardId, ClientConnection)> {
-    let frames = connection.departure.frames.take().filter(|_| !connection.is_closing.get());
+    let frames = connection.departure.frames.take().filter(|_| !connection.is_close_counted.get());
     let (Stage::Leaves(shard), Some(frames)) = (connection.departure.stage.get(), frames) else {
         write.shutdown();
         return None;
     };
-    let client = unbind(broker, connection, *frames, write);
+    let client = detach_from_shard(broker, connection, *frames, write);
     if client.is_none() {
         broker.metrics.connections_closed.of(CloseReason::InternalError).add(1);
     }
     Some((shard, client?))
 }
 
-fn unbind(
+fn detach_from_shard(
     broker: &Broker,
     connection: Rc<Connection>,
     frames: FrameReader,

@@ -11,7 +11,7 @@ use net::frame::{FrameError, FrameReader};
 
 use super::Connection;
 use crate::Arrival;
-use crate::account::ShardUsage;
+use crate::account::ShardClientUsage;
 use crate::broker::Broker;
 
 /// API key, version, correlation id, and the length of the client id.
@@ -22,7 +22,7 @@ const PAUSED_BYTES_MAX: usize = 16 << 10;
 /// `bytes` is the request's length. Returns false if the client has left, and the request is not to be served.
 pub(super) async fn admit(
     broker: &Broker,
-    shard_usage: &ShardUsage,
+    client_usage: &ShardClientUsage,
     connection: &Connection,
     frames: &mut FrameReader,
     bytes: usize,
@@ -41,7 +41,7 @@ pub(super) async fn admit(
     }
     // Record the client id before waiting for the quota. The usage statistics then attribute the wait to the right
     // client id, even on the connection's first request.
-    shard_usage.on_client_id(&broker.rt, session, client_id);
+    client_usage.attribute_usage_to(&broker.rt, session, client_id);
     // Boxed to keep the future small for connections without a quota.
     Ok(Box::pin(wait(connection, frames, Arrival { broker, session, key, version, bytes })).await)
 }
@@ -52,11 +52,11 @@ async fn wait(connection: &Connection, frames: &mut FrameReader, arrival: Arriva
         yield_now().await;
     }
     let admitted = async {
-        if arrival.goes_alone() && crate::may_overlap(arrival.key) {
+        if arrival.goes_alone() && crate::may_run_concurrently(arrival.key) {
             // Wait only until the connection's earlier requests allow the next one to start, and not for their
             // responses. By then those requests have done most of their work, and the quota has been charged for that
             // work.
-            connection.responses.all_passed().await;
+            connection.responses.until_next_may_start().await;
         } else if arrival.goes_alone() {
             connection.responses.all_written().await;
         }

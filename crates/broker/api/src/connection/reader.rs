@@ -13,7 +13,7 @@ use net::frame::{FrameError, FrameReader};
 use crate::Close;
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{CloseCause, Connection, Connections, check_size, moves, quota};
+use crate::connection::{CloseCause, Connection, Connections, check_request_size, moves, quota};
 use crate::session::client_id;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
@@ -38,7 +38,7 @@ pub(super) async fn run(
         Err(CloseCause::Frame(FrameError::Io(error))) if error.kind() == ErrorKind::ConnectionReset => {
             connection.client_left.set(true);
         }
-        Err(why) => connection.on_closed(&broker, &why),
+        Err(why) => connection.count_and_log_close(&broker, &why),
     }
     // Requests that were dispatched before are still answered. Then the writer ends and closes the connection.
     connection.responses.on_read_ended();
@@ -87,11 +87,11 @@ async fn read_one(
     }
     let by_memory = |is_produce| (connections.request_memory.request_bytes_max(is_produce), "the broker's memory");
     // A size that no request may have is refused without waiting for more bytes.
-    check_size(broker, bytes, by_memory(true))?;
+    check_request_size(broker, bytes, by_memory(true))?;
     let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
-    check_size(broker, bytes, by_memory(is_produce))?;
+    check_request_size(broker, bytes, by_memory(is_produce))?;
     if connection.session.throttle.may_apply(broker)
-        && !quota::admit(broker, &connections.shard_usage, connection, frames, bytes).await?
+        && !quota::admit(broker, &connections.client_usage, connection, frames, bytes).await?
     {
         connection.client_left.set(true);
         return Ok(false);
@@ -101,12 +101,13 @@ async fn read_one(
     if waits_for_cycles && is_produce && frames.would_wait_for(bytes) {
         broker.shard.dirs.until_open().await;
     }
-    let (memory, session) = (&connections.request_memory, &connection.session);
+    let memory = &connections.request_memory;
+    let session = &connection.session;
     let arrived = memory.receive(&broker.rt, connection, frames, (is_produce, bytes)).await?;
     let mut frame = frames.body(bytes).await?;
     session.on_request(&frame);
-    connections.shard_usage.on_client_id(&broker.rt, session, client_id(&frame).unwrap_or_default());
-    session.account.on_request();
+    connections.client_usage.attribute_usage_to(&broker.rt, session, client_id(&frame).unwrap_or_default());
+    session.usage.count_request();
     connection.on_progress(&broker.rt);
     broker.metrics.bytes_in(bytes + 4);
     let checked = crate::check(broker, session, &frame)?;
@@ -122,7 +123,7 @@ async fn read_one(
         memory.admit_other(connection, bytes, arrived).await
     };
     let pending = checked.dispatch(broker, session, frame).await?;
-    let held = RequestPermits { _of_connection: connection_permit, of_shard, overlap: None };
+    let held = RequestPermits { _of_connection: connection_permit, of_shard, concurrent_memory: None };
     connection.responses.push(InFlight { pending, held });
     Ok(true)
 }

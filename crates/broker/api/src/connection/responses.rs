@@ -20,12 +20,12 @@ pub(super) struct RequestPermits {
     pub(super) _of_connection: Permit,
     pub(super) of_shard: Option<Permit>,
     /// For a request that runs concurrently with others: its permits from the connection's budget and from the shard's.
-    pub(super) overlap: Option<[Permit; 2]>,
+    pub(super) concurrent_memory: Option<[Permit; 2]>,
 }
 
 impl RequestPermits {
     pub(super) fn wanted_bytes(&self) -> usize {
-        self.of_shard.iter().chain(self.overlap.iter().flatten()).map(Permit::wanted_bytes).sum()
+        self.of_shard.iter().chain(self.concurrent_memory.iter().flatten()).map(Permit::wanted_bytes).sum()
     }
 }
 
@@ -36,9 +36,9 @@ pub(super) struct Responses {
     /// Number of responses that are not written yet: those in the queue and those that the writer has taken.
     unwritten: Cell<usize>,
     /// How many of the unwritten requests, from the oldest on, have got far enough to let the next request start.
-    passed: Cell<usize>,
+    requests_letting_next_start: Cell<usize>,
     /// Notified when every dispatched request is either answered or has let the next request start.
-    caught_up: Notify,
+    reader_may_dispatch: Notify,
     filled: Notify,
     room: Notify,
     /// The reader has ended: no more responses will be queued.
@@ -103,35 +103,35 @@ impl Responses {
     /// To be called when the writer has written the `count` oldest responses.
     pub(super) fn on_written(&self, count: usize) {
         self.unwritten.set(self.unwritten.get() - count);
-        self.set_passed(self.passed.get().saturating_sub(count));
+        self.set_letting_next_start(self.requests_letting_next_start.get().saturating_sub(count));
     }
 
-    pub(super) fn passed(&self) -> usize {
-        self.passed.get()
+    pub(super) fn requests_letting_next_start(&self) -> usize {
+        self.requests_letting_next_start.get()
     }
 
-    pub(super) fn on_passed(&self) {
-        self.set_passed(self.passed.get() + 1);
+    pub(super) fn on_next_may_start(&self) {
+        self.set_letting_next_start(self.requests_letting_next_start.get() + 1);
     }
 
-    fn set_passed(&self, count: usize) {
-        self.passed.set(count);
+    fn set_letting_next_start(&self, count: usize) {
+        self.requests_letting_next_start.set(count);
         if count == self.unwritten.get() {
-            self.caught_up.notify();
+            self.reader_may_dispatch.notify();
         }
     }
 
     /// Waits until every dispatched request is either answered or has let the next request start. Called by the reader.
-    pub(super) async fn all_passed(&self) {
-        while self.unwritten.get() > self.passed.get() {
-            self.caught_up.notified().await;
+    pub(super) async fn until_next_may_start(&self) {
+        while self.unwritten.get() > self.requests_letting_next_start.get() {
+            self.reader_may_dispatch.notified().await;
         }
     }
 
     /// Waits until the responses to all dispatched requests are written. Called by the reader.
     pub(super) async fn all_written(&self) {
         while self.unwritten.get() > 0 {
-            self.caught_up.notified().await;
+            self.reader_may_dispatch.notified().await;
         }
     }
 

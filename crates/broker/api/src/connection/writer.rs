@@ -35,12 +35,12 @@ impl<'a> Writer<'a> {
     /// Writes until the reader has ended and every request is answered, or until the connection fails.
     pub(super) async fn run(&mut self, write: &mut WriteHalf) {
         loop {
-            let goes_on = self.collect().await;
+            let goes_on = self.collect_responses().await;
             // The responses before a failure are still written.
             match self.write(write).await.and(goes_on) {
                 Ok(true) => {}
                 Ok(false) => return,
-                Err(why) => return self.connection.on_closed(self.broker, &why),
+                Err(why) => return self.connection.count_and_log_close(self.broker, &why),
             }
         }
     }
@@ -50,7 +50,7 @@ impl<'a> Writer<'a> {
     /// were answered, so that the connection may move to another shard.
     pub(super) fn close(self) -> bool {
         let unanswered = self.next.into_iter().chain(self.connection.responses.close());
-        for mut request in unanswered.filter(|it| it.pending.has_own_memory()) {
+        for mut request in unanswered.filter(|it| it.pending.holds_own_permits()) {
             self.broker.rt.spawn(async move {
                 drop((&mut request.pending).await);
                 drop(request);
@@ -62,7 +62,7 @@ impl<'a> Writer<'a> {
 
     /// Waits for the first response, then adds it and the ready responses that follow it to the batch. Returns whether
     /// the connection stays open after them.
-    async fn collect(&mut self) -> Result<bool, CloseCause> {
+    async fn collect_responses(&mut self) -> Result<bool, CloseCause> {
         let connection = self.connection;
         if self.next.is_none() {
             self.next = connection.responses.next().await;
@@ -71,7 +71,7 @@ impl<'a> Writer<'a> {
             self.has_answered_all = true;
             return Ok(false);
         };
-        ahead::try_start(self.broker, connection, oldest);
+        ahead::try_start_concurrently(self.broker, connection, oldest);
         let InFlight { pending, held } = oldest;
         let mut outcome = if matches!(pending, Pending::InTurn(_) | Pending::Overlapping(_)) {
             self.broker.rt.yield_if_needed().await;
@@ -79,7 +79,7 @@ impl<'a> Writer<'a> {
                 connection.session.held.wanted_bytes() > 0
                     || held.wanted_bytes() + connection.wanted_bytes() > limits::SMALL_AMOUNT_BYTES_MAX
             };
-            let handled = async { Ok(ahead::respond(self.broker, connection, pending).await) };
+            let handled = async { Ok(ahead::await_oldest_response(self.broker, connection, pending).await) };
             or(handled, self.patience.ends(&self.broker.rt, Delay::Handling, is_wanted, || 0)).await?
         } else {
             pending.await
@@ -91,13 +91,13 @@ impl<'a> Writer<'a> {
             out.bytes += frame.iter().map(Bytes::len).sum::<usize>();
             out.has_backlog |= is_backlog;
             out.frames.extend(frame);
-            close_after.check(connection.opened)?;
+            close_after.ensure_stays_open(connection.opened)?;
             if out.held.len() >= RESPONSES_PER_WRITE_MAX || out.bytes >= limits::RESPONSE_BYTES_PER_WRITE {
                 return Ok(true);
             }
             self.next = connection.responses.take();
             // A handler takes memory, so it begins only when the responses before it have given theirs back.
-            let begun = self.next.as_mut().filter(|it| it.pending.has_own_memory());
+            let begun = self.next.as_mut().filter(|it| it.pending.holds_own_permits());
             let Some(behind) = begun else { return Ok(true) };
             let Some(ready) = poll_once(&mut behind.pending).await else { return Ok(true) };
             outcome = ready;

@@ -18,6 +18,6 @@ pub(crate) async fn run(context: &RequestContext, request: HeartbeatRequest) -> 
         };
         groups.heartbeat(now, ticket, &heartbeat, effects);
     });
-    context.pass_turn();
+    context.let_next_request_start();
     HeartbeatResponse::default().with_error_code(code(&heard.await))
 }

@@ -62,7 +62,7 @@ async fn commit(context: &RequestContext, request: OffsetCommitRequest) -> Vec<C
             };
             groups.commit_offsets(now, ticket, &commit, effects);
         });
-    context.pass_turn();
+    context.let_next_request_start();
     match committed.await {
         Ok(topics) => {
             topics.iter().flat_map(|topic| &topic.partitions).map(|partition| code(&partition.result)).collect()

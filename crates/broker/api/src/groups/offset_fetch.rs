@@ -29,11 +29,13 @@ type Wanted = Option<Vec<(TopicName, Vec<i32>)>>;
 type Member = (StrBytes, i32);
 
 pub(crate) async fn run(context: &RequestContext, mut request: OffsetFetchRequest) -> OffsetFetchResponse {
-    drop_repetitions(&context.broker, &mut request).await;
+    drop_duplicate_partitions(&context.broker, &mut request).await;
     if request.topics.is_none() || request.groups.iter().any(|group| group.topics.is_none()) {
         context.reserve_listing().await;
     }
-    let (broker, header, wants_stable) = (&context.broker, context.header, request.require_stable);
+    let broker = &context.broker;
+    let header = context.header;
+    let wants_stable = request.require_stable;
     if header.version >= 8 {
         let groups = request.groups.into_iter().map(|group| {
             let topics =
@@ -55,7 +57,7 @@ pub(crate) async fn run(context: &RequestContext, mut request: OffsetFetchReques
 }
 
 /// The metadata of an offset may be long, and a request must not multiply it.
-pub(crate) async fn drop_repetitions(broker: &Broker, request: &mut OffsetFetchRequest) {
+pub(crate) async fn drop_duplicate_partitions(broker: &Broker, request: &mut OffsetFetchRequest) {
     let mut pauses = broker.rt.pauses();
     let mut whole_groups = BTreeSet::new();
     pauses.retain(&mut request.groups, |it| it.topics.is_some() || whole_groups.insert(it.group_id.clone())).await;

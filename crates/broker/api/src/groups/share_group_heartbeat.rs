@@ -6,7 +6,7 @@
 //! *Versions*: 1.
 
 use groups::assignor::Assignment;
-use groups::{ConsumerBeat, Refusal, ShareBeat, ShareHeartbeat};
+use groups::{ConsumerBeat, Refusal, ShareHeartbeat, ShareHeartbeatOutcome};
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment as Assigned, TopicPartitions};
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -17,7 +17,7 @@ use crate::groups::{ask_with_image, check_share_level, text};
 use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
-    match beat(context, request).await {
+    match handle_heartbeat(context, request).await {
         Ok(beat) => ShareGroupHeartbeatResponse::default()
             .with_member_id(Some(text(&beat.member_id)))
             .with_member_epoch(beat.member_epoch)
@@ -29,19 +29,24 @@ pub(crate) async fn run(context: &RequestContext, request: ShareGroupHeartbeatRe
     }
 }
 
-async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest) -> Result<ConsumerBeat, Refusal> {
+async fn handle_heartbeat(
+    context: &RequestContext,
+    mut request: ShareGroupHeartbeatRequest,
+) -> Result<ConsumerBeat, Refusal> {
     let broker = &context.broker;
     check_share_level(broker)?;
     let read_config = || broker.config.broker.share_config(broker.image().group_configs(&request.group_id));
-    let ShareBeat { beat, withheld } = send(context, request.clone(), read_config(), Starts::new()).await?;
+    let ShareHeartbeatOutcome { beat, awaiting_start_offsets } =
+        send_to_coordinator(context, request.clone(), read_config(), Starts::new()).await?;
     // Wait for the latest metadata before choosing start offsets. An application may set the group's offset reset to
     // `earliest` through another broker, and join at once. With the outdated config, the group would skip records.
-    if withheld.is_empty() || !broker.shard.cx.await_current().await {
+    if awaiting_start_offsets.is_empty() || !broker.shard.cx.await_current().await {
         return Ok(beat);
     }
     let config = read_config();
     let query = StartQuery::First { first_offset: config.first_offset, reads_committed: config.reads_committed };
-    let starts = broker.shard.find_starts(FindStarts(withheld.into_iter().map(|id| (id, query)).collect())).await;
+    let starts =
+        broker.shard.find_starts(FindStarts(awaiting_start_offsets.into_iter().map(|id| (id, query)).collect())).await;
     if starts.is_empty() {
         return Ok(beat);
     }
@@ -50,15 +55,15 @@ async fn beat(context: &RequestContext, mut request: ShareGroupHeartbeatRequest)
     if request.member_epoch == 0 {
         request.member_epoch = beat.member_epoch;
     }
-    Ok(send(context, request, config, starts).await?.beat)
+    Ok(send_to_coordinator(context, request, config, starts).await?.beat)
 }
 
-async fn send(
+async fn send_to_coordinator(
     context: &RequestContext,
     request: ShareGroupHeartbeatRequest,
     config: ShareConfig,
     starts: Starts,
-) -> Result<ShareBeat, Refusal> {
+) -> Result<ShareHeartbeatOutcome, Refusal> {
     let broker = &context.broker;
     let group_id = request.group_id.clone();
     let client_id = context.client_id.clone().unwrap_or_default();

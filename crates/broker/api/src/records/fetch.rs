@@ -34,7 +34,7 @@ use crate::records::room;
 use crate::throttle::Metered;
 use crate::wire::response::{EncodedResponse, Response};
 use crate::{Close, RequestContext};
-pub(crate) use session::ConnectionSessions;
+pub(crate) use session::ConnectionFetchSessions;
 
 /// The parameters of a fetch that apply to all its partitions.
 struct Terms {
@@ -47,7 +47,8 @@ struct Terms {
 }
 
 pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Result<EncodedResponse, Close> {
-    let (broker, header) = (&context.broker, context.header);
+    let broker = &context.broker;
+    let header = context.header;
     let place = &context.session.fetch_session;
     let mut session = match place.take_for(context, &request) {
         Ok(session) => session,
@@ -56,8 +57,8 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let quota = context.metered_fetch();
     let Some(allowed_bytes) = quota.as_ref().map_or(Some(usize::MAX), Metered::readable_bytes) else {
         // Drop a new session: clients take an empty response to a full request for a failure, and begin again.
-        let kept = Some(session).filter(|session| !session.is_opening());
-        let session_id = kept.as_ref().map_or(session::NO_SESSION, |session| session.id);
+        let kept = Some(session).filter(|session| !session.is_just_opened());
+        let session_id = kept.as_ref().map_or(session::NO_SESSION_ID, |session| session.id);
         kept.into_iter().for_each(|session| place.put_back(session));
         quota.inspect(|quota| _ = quota.charge(0));
         let response = FetchResponse::default().with_throttle_time_ms(context.pause_ms());
@@ -66,7 +67,7 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let terms = Terms::of(context, &request, allowed_bytes);
     drop(request);
     let draft = gather::gather(context, &terms, &mut session).await.map_err(|Stopping| Close::Stopping)?;
-    let bytes = respond::count_sent(context, &session.partitions, &draft);
+    let bytes = respond::count_sent_records(context, &session.partitions, &draft);
     quota.inspect(|quota| _ = quota.charge(bytes));
     let response = respond::encode(context, &mut session, draft);
     place.put_back(session);

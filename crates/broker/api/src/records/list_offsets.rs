@@ -26,13 +26,14 @@ enum Slot {
 }
 
 pub(crate) async fn run(context: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let (broker, header) = (&context.broker, context.header);
+    let broker = &context.broker;
+    let header = context.header;
     let mut slots = Vec::new();
     let mut parts = Vec::new();
     let image = broker.image();
     let isolation = isolation(request.isolation_level);
     let pauses = &mut broker.rt.pauses();
-    let twice = named_twice(&request, pauses).await;
+    let twice = duplicate_partitions(&request, pauses).await;
     for topic in &request.topics {
         let found = image.topic_by_name(topic.name.as_str());
         for partition in &topic.partitions {
@@ -81,7 +82,10 @@ fn query(timestamp: i64, version: i16) -> Result<OffsetQuery, ResponseError> {
 }
 
 /// The partitions, by topic and index, that a request names more than once.
-async fn named_twice<'a>(request: &'a ListOffsetsRequest, pauses: &mut Pauses<'_>) -> BTreeSet<(&'a str, i32)> {
+async fn duplicate_partitions<'a>(
+    request: &'a ListOffsetsRequest,
+    pauses: &mut Pauses<'_>,
+) -> BTreeSet<(&'a str, i32)> {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
     for topic in &request.topics {

@@ -122,7 +122,9 @@ impl Refusal {
 
 /// Checks the batches and hands them to their shards.
 pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<crate::Pending, Close> {
-    let (broker, session, header) = (&context.broker, &context.session, context.header);
+    let broker = &context.broker;
+    let session = &context.session;
+    let header = context.header;
     if request.has_tags()
         && let request = request.by_library(header)?
         && tags::IMPORT.is_in(&request.unknown_tagged_fields)
@@ -131,7 +133,8 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         return Box::pin(import::start(context, request)).await;
     }
     let received = broker.rt.now();
-    let (mut check, refused_at) = (Check::new(context, &request, received), session.refused_at(received));
+    let mut check = Check::new(context, &request, received);
+    let refused_at = session.refused_at(received);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);
@@ -155,7 +158,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
                 refusal.records.truncate(if draft.has_failures() { 1 } else { usize::MAX });
                 session.on_batch_refused(received);
                 if request.acks == 0 {
-                    close = Some(refused_without_acks(&topic, index, &refusal));
+                    close = Some(acks_zero_close_reason(&topic, index, &refusal));
                 }
                 draft.fail(blank, refusal.entry(index));
             }
@@ -166,14 +169,14 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     let acks = check.acks().unwrap_or(Acks::Leader);
     let deadline = received.after(timeout(request.timeout_ms));
     let mut calls = SmallVec::with_capacity(parts.shards.len());
-    let together = broker.mesh.together(parts.shards.len());
+    let together = broker.mesh.call_group(parts.shards.len());
     for (shard, slots, parts) in parts.shards {
         session.affinity.on_call(shard);
         if shard != broker.shard.cx.id {
             session.on_remote_produce();
         }
         let call = ShardProduce { acks, deadline, received, refused_at, parts };
-        calls.push(ShardCall { slots, call: broker.ask_together(&together, shard, call) });
+        calls.push(ShardCall { slots, call: broker.ask_in_group(&together, shard, call) });
     }
     if let Some(close) = close {
         return Err(*close);
@@ -193,7 +196,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
 /// Builds the reason for closing the connection of a producer whose batch with acks=0 was refused. It is boxed to keep
 /// the future of every produce request small.
 #[cold]
-fn refused_without_acks(topic: &Found, index: i32, refusal: &Refusal) -> Box<Close> {
+fn acks_zero_close_reason(topic: &Found, index: i32, refusal: &Refusal) -> Box<Close> {
     Box::new(Close::RefusedWithoutAcks(match topic {
         Some(Ok(destination)) => format!("{}-{index}: {}", destination.topic.name, refusal.message),
         Some(Err(_)) | None => refusal.message.escape_debug().to_string(),

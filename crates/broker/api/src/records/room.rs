@@ -28,7 +28,12 @@ pub(super) fn try_grant(broker: &Broker, wanted_bytes: usize) -> Option<Grant> {
 /// Resizes the memory permit `held` to the `bytes` of the buffers that fetched records keep alive. If that is much more
 /// than the permit has, and memory is short, this first calls `shrink`, which copies the records into smaller buffers
 /// and returns their new size. Returns whether the records are large enough to need a permit.
-pub(super) fn settle(broker: &Broker, held: Option<&mut Permit>, bytes: usize, shrink: impl FnOnce() -> usize) -> bool {
+pub(super) fn resize_permit(
+    broker: &Broker,
+    held: Option<&mut Permit>,
+    bytes: usize,
+    shrink: impl FnOnce() -> usize,
+) -> bool {
     let granted = held.as_deref().map_or(limits::FREE_RESPONSE_BYTES, Permit::bytes);
     let excess = bytes.saturating_sub(granted);
     let is_spare =

@@ -18,7 +18,8 @@ pub(crate) async fn run(
     context: &RequestContext,
     request: ShareAcknowledgeRequest,
 ) -> Result<ShareAcknowledgeResponse, Close> {
-    let (place, group) = (&context.session.share_session, request.group_id.as_ref());
+    let place = &context.session.share_session;
+    let group = request.group_id.as_ref();
     let claim = Claim::new(&context.broker, group, request.member_id.as_deref(), request.share_session_epoch);
     let mut session = match claim.and_then(|claim| place.resume(claim)).map_err(Some) {
         Ok(session) => session,
@@ -36,7 +37,7 @@ pub(crate) async fn run(
     }
     let sent = acknowledgements.send(context, &mut session);
     place.put_back(session).await;
-    context.pass_turn();
+    context.let_next_request_start();
     let outcomes = sent.outcomes().await.map_err(|Stopping| Close::Stopping)?;
     Ok(respond(context, share::group_id(group), &Vec::from_iter(outcomes)))
 }

@@ -46,7 +46,7 @@ pub(crate) async fn run(context: &RequestContext, request: ShareFetchRequest) ->
             acquisition.run(context, &mut session, &terms).await.map_err(|Stopping| Close::Stopping)?;
         }
         context.broker.metrics.fetched(acquisition.records as u64, acquisition.bytes);
-        context.session.account.on_consumed(acquisition.records as u64, acquisition.bytes);
+        context.session.usage.count_consumed(acquisition.records as u64, acquisition.bytes);
         quota.inspect(|quota| session.on_pause(quota.charge(acquisition.bytes)));
     }
     context.session.share_session.put_back(session).await;
@@ -79,7 +79,8 @@ fn terms(context: &RequestContext, request: &ShareFetchRequest) -> Result<Terms,
 }
 
 fn session(context: &RequestContext, request: &ShareFetchRequest) -> Result<Box<Session>, Refusal> {
-    let (place, session_epoch) = (&context.session.share_session, request.share_session_epoch);
+    let place = &context.session.share_session;
+    let session_epoch = request.share_session_epoch;
     let claim = Claim::new(&context.broker, request.group_id.as_ref(), request.member_id.as_deref(), session_epoch)?;
     let mut session = match session_epoch {
         FIRST_EPOCH if named(request).any(|(_, it)| !it.acknowledgement_batches.is_empty()) => {
@@ -89,14 +90,14 @@ fn session(context: &RequestContext, request: &ShareFetchRequest) -> Result<Box<
         FINAL_EPOCH => return place.resume(claim),
         _ => place.resume(claim)?,
     };
-    session.update(named(request).map(|(key, _)| key), forgotten(request).into_iter())?;
+    session.update(named(request).map(|(key, _)| key), partitions_to_forget(request).into_iter())?;
     Ok(session)
 }
 
 /// Returns the partitions that the request removes from its share session. A request may name a partition both among
 /// its topics and among its forgotten topics. If it has acknowledgements for that partition, the partition is removed.
 /// If it has none, the partition stays: librdkafka sends such a request when a deleted topic returns with the same id.
-fn forgotten(request: &ShareFetchRequest) -> BTreeSet<Key> {
+fn partitions_to_forget(request: &ShareFetchRequest) -> BTreeSet<Key> {
     let topics = request.forgotten_topics_data.iter();
     let mut keys = BTreeSet::from_iter(topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))));
     for (key, _) in named(request).filter(|(_, it)| it.acknowledgement_batches.is_empty()) {

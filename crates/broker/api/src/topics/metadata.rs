@@ -29,9 +29,9 @@ use crate::broker::Broker;
 use crate::topics::create_topics;
 use crate::wire::error::{self, Code};
 use crate::{Close, RequestContext};
-pub(crate) use listing::Listing;
+pub(crate) use listing::PartlyEncodedResponse;
 
-pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> Result<Listing, Close> {
+pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> Result<PartlyEncodedResponse, Close> {
     let broker = &context.broker;
     let header = context.header;
     let may_create = may_create(context, &request);
@@ -40,19 +40,22 @@ pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     let pauses = &mut broker.rt.pauses();
     let mut missing = Vec::new();
     if let Some(topics) = &mut wanted {
-        drop_repetitions(topics, pauses).await;
+        drop_duplicate_topics(topics, pauses).await;
         for topic in topics.iter().filter(|_| may_create) {
-            missing.extend(name_to_create(&broker.image(), topic).filter(|name| context.access().may_create(name)));
+            missing.extend(
+                name_to_auto_create(&broker.image(), topic).filter(|name| context.access().may_create_topic(name)),
+            );
             pauses.count().await;
         }
     }
     let refused = if missing.is_empty() { Vec::new() } else { create_topics::automatically(context, missing).await };
     let refused = BTreeMap::from_iter(refused);
     let leads = |topic: &Topic, leader| topic.partitions.iter().any(|(_, partition)| partition.leader == Some(leader));
-    let leads_any =
-        |image: &Image, leader: BrokerId| look_up(image, wanted.as_deref()).flatten().any(|topic| leads(topic, leader));
+    let leads_any = |image: &Image, leader: BrokerId| {
+        look_up_topics(image, wanted.as_deref()).flatten().any(|topic| leads(topic, leader))
+    };
     broker.shard.followers.await_successors(leads_any).await;
-    let bytes = estimate_bytes(&broker.image(), wanted.as_deref(), pauses).await;
+    let bytes = estimate_topics_bytes(&broker.image(), wanted.as_deref(), pauses).await;
     context.reserve_response(bytes).await;
     if is_stale(broker, wanted.as_deref().unwrap_or_default()) {
         return Err(Close::Stale);
@@ -61,10 +64,10 @@ pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> R
     let on_topic = if request.include_topic_authorized_operations { ON_TOPIC } else { NOT_ASKED };
     let on_cluster = if request.include_cluster_authorized_operations { ON_CLUSTER } else { NOT_ASKED };
     let cluster = describe_cluster(context, &image).with_cluster_authorized_operations(on_cluster);
-    let mut listing = Listing::new(header, cluster, bytes);
+    let mut listing = PartlyEncodedResponse::new(header, cluster, bytes);
     let mut described = MetadataResponsePartition::default();
-    for found in look_up(&image, wanted.as_deref()) {
-        let topic = found.map_or_else(|wanted| describe_unknown(context, wanted, &refused), describe_topic);
+    for found in look_up_topics(&image, wanted.as_deref()) {
+        let topic = found.map_or_else(|wanted| describe_unknown_topic(context, wanted, &refused), describe_topic);
         listing.add_topic(topic.with_topic_authorized_operations(on_topic), found.map_or(0, |it| it.partitions.len()));
         for (index, partition) in found.iter().flat_map(|topic| topic.partitions.iter()) {
             describe_partition(context, &image, *index, partition, &mut described);
@@ -77,14 +80,14 @@ pub(crate) async fn run(context: &RequestContext, request: MetadataRequest) -> R
 }
 
 /// Leaves out repetitions, as Kafka does. A name beside an id is ignored.
-async fn drop_repetitions(topics: &mut Vec<MetadataRequestTopic>, pauses: &mut Pauses<'_>) {
+async fn drop_duplicate_topics(topics: &mut Vec<MetadataRequestTopic>, pauses: &mut Pauses<'_>) {
     let mut seen = BTreeSet::new();
     pauses.retain(topics, |it| seen.insert((it.topic_id, it.name.clone().filter(|_| it.topic_id.is_nil())))).await;
 }
 
 /// Looks up the `wanted` topics, or lists all topics if that is `None`. For an unknown topic it yields the request's
 /// entry as the error.
-fn look_up<'a>(
+fn look_up_topics<'a>(
     image: &'a Image,
     wanted: Option<&'a [MetadataRequestTopic]>,
 ) -> impl Iterator<Item = Result<&'a Topic, &'a MetadataRequestTopic>> {
@@ -94,9 +97,13 @@ fn look_up<'a>(
 }
 
 /// The size of the topics in the response, with three replicas for each partition.
-async fn estimate_bytes(image: &Image, wanted: Option<&[MetadataRequestTopic]>, pauses: &mut Pauses<'_>) -> usize {
+async fn estimate_topics_bytes(
+    image: &Image,
+    wanted: Option<&[MetadataRequestTopic]>,
+    pauses: &mut Pauses<'_>,
+) -> usize {
     let mut bytes = 0;
-    for found in look_up(image, wanted) {
+    for found in look_up_topics(image, wanted) {
         bytes += found.map_or(50, |topic| topic.name.len() + 50 * (1 + topic.partitions.len()));
         pauses.count().await;
     }
@@ -121,7 +128,7 @@ fn is_stale(broker: &Broker, wanted: &[MetadataRequestTopic]) -> bool {
 }
 
 /// Returns the requested topic's name if the topic does not exist and may be created automatically.
-fn name_to_create(image: &Image, topic: &MetadataRequestTopic) -> Option<String> {
+fn name_to_auto_create(image: &Image, topic: &MetadataRequestTopic) -> Option<String> {
     let name = topic.name.as_ref().filter(|_| topic.topic_id.is_nil())?.as_str();
     let is_missing = image.topic_by_name(name).is_none();
     (is_missing && topic_name_fault(name).is_none() && !is_internal_topic(name)).then(|| name.to_owned())
@@ -159,7 +166,7 @@ pub(crate) fn named<'a>(image: &'a Image, wanted: &MetadataRequestTopic) -> Opti
 
 /// Builds the response's entry for a topic that does not exist. `refused` has the error codes of the names whose
 /// automatic creation the controller has refused.
-fn describe_unknown(
+fn describe_unknown_topic(
     context: &RequestContext,
     wanted: &MetadataRequestTopic,
     refused: &BTreeMap<String, Code>,

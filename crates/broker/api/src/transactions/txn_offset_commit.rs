@@ -54,7 +54,8 @@ pub(crate) fn refuse(topic: &TxnOffsetCommitRequestTopic, code: Code) -> TxnOffs
 
 /// Returns the code of each partition in the request's order, or one for all.
 async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommitRequest) -> Result<Vec<Code>, Code> {
-    let (broker, header) = (&context.broker, context.header);
+    let broker = &context.broker;
+    let header = context.header;
     let partition = partition_of(image, &request.group_id).ok_or(Error::NotCoordinator.code())?;
     let producer = producer(request.producer_id, request.producer_epoch);
     let transaction =
@@ -86,7 +87,7 @@ async fn commit(context: &RequestContext, image: &Image, request: TxnOffsetCommi
     // Let the connection's next request start only once the group coordinator has applied this commit. The commit may
     // first have to wait for the transaction coordinator, and the next request could overtake it meanwhile.
     if applied.await.is_ok() {
-        context.pass_turn();
+        context.let_next_request_start();
     }
     match reply.await {
         Ok(Ok(reply)) => {

@@ -12,14 +12,14 @@ use crate::{Close, Header, RequestContext};
 /// What a handler may return: Kafka's response, one that it has encoded itself, or either in a `Result`.
 pub(crate) trait Response {
     /// Sets `throttle_time_ms`. A handler that encodes its response has done that itself.
-    fn name_pause(&mut self, _: &RequestContext) {}
+    fn fill_in_throttle_time(&mut self, _: &RequestContext) {}
     /// `None`: nothing is left to encode.
     fn bytes_to_encode(&self, header: Header) -> Option<usize>;
     fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close>;
 }
 
 impl<R: Encodable + HeaderVersion + ErrorCodes + NamesPause> Response for R {
-    fn name_pause(&mut self, context: &RequestContext) {
+    fn fill_in_throttle_time(&mut self, context: &RequestContext) {
         self.set_pause(context.header.version, context.pause_ms());
     }
 
@@ -43,9 +43,9 @@ impl Response for EncodedResponse {
 }
 
 impl<R: Response> Response for Result<R, Close> {
-    fn name_pause(&mut self, context: &RequestContext) {
+    fn fill_in_throttle_time(&mut self, context: &RequestContext) {
         if let Ok(response) = self {
-            response.name_pause(context);
+            response.fill_in_throttle_time(context);
         }
     }
 
@@ -95,7 +95,7 @@ pub(crate) enum CloseAfter {
 }
 
 impl CloseAfter {
-    pub(crate) fn check(self, opened: Monotonic) -> Result<(), Close> {
+    pub(crate) fn ensure_stays_open(self, opened: Monotonic) -> Result<(), Close> {
         match self {
             CloseAfter::No => Ok(()),
             CloseAfter::IfOpenedBefore(time) if opened >= time => Ok(()),

@@ -167,7 +167,7 @@ pub struct Fetched {
     pub is_loading: bool,
     /// Whether the replica is a follower that is behind its leader. Such a follower may stop serving consumers, which
     /// only a read would notice. So each fetch must read the partition again, instead of waiting for pushed records.
-    pub is_behind: bool,
+    pub is_lagging_follower: bool,
     /// The partition's metrics, in which the records are counted once they are sent.
     pub metrics: Option<Arc<PartitionMetrics>>,
 }
@@ -195,13 +195,13 @@ impl Fetched {
             withheld_bytes: None,
             unread: None,
             is_loading: false,
-            is_behind: false,
+            is_lagging_follower: false,
             metrics: None,
         }
     }
 
     /// Appends the result of a `later` read, which began where this one ended.
-    pub fn joined(mut self, later: Fetched) -> Fetched {
+    pub fn joined_with(mut self, later: Fetched) -> Fetched {
         if !later.aborted.is_empty() {
             self.aborted.extend(later.aborted);
             self.aborted.sort_by_key(|aborted| (aborted.first_offset, aborted.producer_id));

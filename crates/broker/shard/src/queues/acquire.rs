@@ -41,12 +41,13 @@ impl FetchTurn {
     /// Lowers the number of records that this fetch may lock to the session's current fair share. The number never
     /// rises during a turn, so several reads take no more records than one could.
     fn follow_allowance(&mut self, state: &SharePartitionState) {
-        self.demand.allowance = self.demand.allowance.min(self.grant.records() + state.allowance(self.demand.holder));
+        self.demand.allowance =
+            self.demand.allowance.min(self.grant.record_count() + state.allowance(self.demand.holder));
     }
 
     /// The offset to read next, or `None` if there is none behind the batches that the response has already.
     fn next_read(&self, queue: &Queue) -> Option<i64> {
-        queue.next_read(self.demand, &self.grant).filter(|offset| *offset >= self.end_offset)
+        queue.next_read_offset(self.demand, &self.grant).filter(|offset| *offset >= self.end_offset)
     }
 
     fn add(&mut self, batches: SharedBatches) {
@@ -139,18 +140,26 @@ impl Queues {
         if let Some(replica) = self.replicas.serving(share.partition) {
             replica.metrics.counters.bytes_out.add_from_any_thread(records.len() as u64);
         }
-        Ok(Acquired { records, is_alone: grant.is_alone(), deliveries: grant.deliveries, withheld_bytes: None })
+        Ok(Acquired {
+            records,
+            is_alone: grant.excludes_other_partitions(),
+            deliveries: grant.deliveries,
+            withheld_bytes: None,
+        })
     }
 
     /// Reads and locks records until the fetch is full or the partition has no more for it.
     async fn fill(self: &Rc<Self>, share: &Rc<SharePartition>, turn: &mut FetchTurn) -> Result<(), ShareError> {
         let mut empty_reads = 0;
-        while empty_reads < EMPTY_READS_MAX && turn.grant.records() < turn.demand.records_max && turn.limit.has_room() {
-            let before = turn.grant.records();
+        while empty_reads < EMPTY_READS_MAX
+            && turn.grant.record_count() < turn.demand.records_max
+            && turn.limit.has_room()
+        {
+            let before = turn.grant.record_count();
             if self.read_and_lock(share, turn).await?.is_break() {
                 break;
             }
-            empty_reads += usize::from(turn.grant.records() == before);
+            empty_reads += usize::from(turn.grant.record_count() == before);
             self.cx.rt.yield_if_needed().await;
         }
         Ok(())

@@ -27,7 +27,7 @@ impl Reads {
 
     /// Reads a partition to its end, if that needs no wait and the session's feed has room for the records.
     fn read_at_once(&self, part: FetchPart, reader: &Reader, feed: &FeedSender) -> Option<Fetched> {
-        let bytes = self.bytes_in_memory(&part, reader.isolation).filter(|bytes| feed.has_room_for(*bytes))?;
+        let bytes = self.bytes_in_memory(&part, reader.isolation).filter(|bytes| feed.has_credit_for(*bytes))?;
         // The session applies the client's limits, which may have changed since the subscription began.
         let limit = Limit { bytes, first_batch_bytes: None };
         let outcome = self.fetch_records(FetchPart { bytes_max: bytes, ..part }, limit, reader).now_or_never()?;

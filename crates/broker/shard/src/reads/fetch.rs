@@ -121,7 +121,7 @@ impl Reads {
             Role::Leader(leading) => from.and_then(|from| self.nearer_follower(leading, part, from, is_in_store)),
             Role::Follower(following) if !diverges && is_here && self.follower_serves(following, part) => {
                 following.readers(part.partition);
-                empty.is_behind = following.behind_since().is_some();
+                empty.is_lagging_follower = following.behind_since().is_some();
                 None
             }
             Role::Follower(_) => Some(self.leader_of(part.partition)?),

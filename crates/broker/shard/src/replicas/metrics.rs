@@ -39,12 +39,12 @@ impl LocalReplica {
             status.is_under_min(),
         );
         let log_end = offsets.log_end().0;
-        for (slot, other) in status.others(log_end).enumerate() {
+        for (slot, other) in status.follower_progress(log_end).enumerate() {
             let lag_entries = log_end - other.flushed_end.unwrap_or(offsets.log_start().0);
             replicas.set_follower(slot, other.broker, lag_entries, other.lacking_since);
         }
         let high_watermark = offsets.high_watermark().0;
-        let standby = status.standby(log_end);
+        let standby = status.best_standby_progress(log_end);
         let lacking = standby.map_or(0, |it| high_watermark - it.flushed_end.unwrap_or(0).max(offsets.log_start().0));
         replicas.set_failover_loss(lacking.max(0), standby.and_then(|it| it.lacking_since));
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use mesh::feed::{FeedSender, Report};
+use mesh::feed::{FeedSender, PushReport};
 use mesh::message::{
     FetchOutcome, FetchPart, Fetched, Reader, ShardFetch, Slot, Subscribe, Subscriber, SubscriptionId, Unsubscribe,
 };
@@ -70,7 +70,7 @@ impl WokenSubscriptions {
     pub(super) fn add(&self, slot: Slot) {
         self.slots.borrow_mut().insert(slot);
         if !self.is_announced.replace(true) {
-            self.feed.announce(self.shard);
+            self.feed.announce_report(self.shard);
             self.announced.push(self.feed.subscriber);
         }
     }
@@ -143,7 +143,7 @@ impl Subscriptions {
         let mut sessions = self.sessions.borrow_mut();
         let Some(session) = sessions.get_mut(&to) else { return };
         let woken = session.woken.clone();
-        let mut report = Report::default();
+        let mut report = PushReport::default();
         meter::run(&self.cx.rt, session.payer.clone(), || {
             while let Some(slot) = woken.pop() {
                 let Some(subscription) = session.subscriptions.get_mut(&slot) else { continue };
@@ -153,10 +153,10 @@ impl Subscriptions {
                     && read(subscription.part, &session.reader, &woken.feed).is_some_and(|fetched| {
                         subscription.part.offset = fetched.next_offset;
                         fetched.log_start_offset == subscription.log_start_offset
-                            && woken.feed.deliver(&mut report, subscription.id, fetched)
+                            && woken.feed.try_add_delivery(&mut report, subscription.id, fetched)
                     });
                 if !is_delivered {
-                    report.ended.push(subscription.id);
+                    report.ended_subscriptions.push(subscription.id);
                     self.end_subscription(session, slot);
                 }
             }

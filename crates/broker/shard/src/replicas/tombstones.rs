@@ -54,7 +54,7 @@ impl Role {
             Role::Leader(leading) => {
                 let status = leading.leader.replica_status();
                 status
-                    .others(high_watermark)
+                    .follower_progress(high_watermark)
                     .map(|other| other.flushed_end.unwrap_or(0))
                     .min()
                     .unwrap_or(high_watermark)

@@ -68,7 +68,7 @@ impl Group {
 
     /// Checks the limits of the group and the budget. Returns the room that is left for targets.
     fn afford(&self, cx: &mut Context<'_>, room: usize, draft: &Draft) -> Result<usize, Refusal> {
-        let max_members = membership::size_max(cx.settings.consumer_max_size);
+        let max_members = membership::members_max(cx.settings.consumer_max_size);
         if draft.before.is_none() && self.members.len() >= max_members {
             return Err(Refusal::new(Error::GroupMaxSizeReached, format!("the group may have {max_members} members")));
         }

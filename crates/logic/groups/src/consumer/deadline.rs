@@ -54,7 +54,7 @@ impl Group {
     }
 
     fn usual_session_ms(&self, settings: &Settings) -> i32 {
-        self.session_timeout.ms(settings.consumer_max_session_timeout_ms)
+        self.session_timeout.ms_or(settings.consumer_max_session_timeout_ms)
     }
 
     /// The time at which [`Group::on_deadline`] must next run; `u64::MAX` if there is no deadline.
@@ -105,7 +105,7 @@ impl Member {
     }
 
     fn deadline(&self, usual_session_ms: i32) -> Option<(u64, Missed)> {
-        let session = self.session.ends_at(self.session_ms(usual_session_ms)).map(|at| (at, Missed::Heartbeat));
+        let session = self.session.expires_at_ms(self.session_ms(usual_session_ms)).map(|at| (at, Missed::Heartbeat));
         session.into_iter().chain(self.due).min_by_key(|(deadline, _)| *deadline)
     }
 }

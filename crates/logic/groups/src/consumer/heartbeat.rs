@@ -8,14 +8,14 @@ use super::member::{Member, places, without_epochs};
 use super::{AWAY, Batch, Group, Surroundings};
 use crate::assignor::Assignor;
 use crate::context::Context;
-use crate::membership::{self, JOINS, LEAVES};
+use crate::membership::{self, JOIN_EPOCH, LEAVE_EPOCH};
 use crate::record::consumer::{Change, Current, Held, MemberState, Profile};
 use crate::{ConsumerBeat, ConsumerHeartbeat, Error, GroupConfig, Refusal, limits};
 
 /// The checks that need no group.
 pub(crate) fn validate(request: &ConsumerHeartbeat<'_>) -> Result<(), Refusal> {
     let ConsumerHeartbeat { group_id, member_id, member_epoch, instance_id, rack_id, regex, assignor, .. } = *request;
-    let joins = member_epoch == JOINS;
+    let joins = member_epoch == JOIN_EPOCH;
     // librdkafka sends this if it subscribes just after it has left. Kafka's INVALID_REQUEST ends the consumer; after this
     // error it joins properly.
     if joins && request.rebalance_timeout_ms < 0 && request.owned.is_none() && request.topics.is_some() {
@@ -55,8 +55,8 @@ impl Group {
         batch: &mut Batch,
     ) -> Result<ConsumerBeat, Refusal> {
         let mut draft = match request.member_epoch {
-            LEAVES | AWAY => return Ok(self.depart(cx, request, batch)?),
-            JOINS => self.joining(request)?,
+            LEAVE_EPOCH | AWAY => return Ok(self.depart(cx, request, batch)?),
+            JOIN_EPOCH => self.joining(request)?,
             _ => Draft::new(request.member_id, Some(self.staying(request)?)),
         };
         update(&mut draft.member.profile, request);
@@ -134,7 +134,7 @@ impl Group {
     ) -> Result<ConsumerBeat, Error> {
         let member = self.sender(request)?;
         let member_id = member.id.clone();
-        if request.member_epoch == LEAVES {
+        if request.member_epoch == LEAVE_EPOCH {
             self.remove(cx.now, &[member], batch);
         } else if member.current.member_epoch != AWAY {
             let away = Current {
@@ -147,7 +147,7 @@ impl Group {
             batch.push(&Change::Current(&member_id, Some(Arc::new(away))));
             self.touch(cx, &member_id);
         }
-        Ok(membership::left(member_id, request.member_epoch))
+        Ok(membership::leave_response(member_id, request.member_epoch))
     }
 }
 
@@ -159,7 +159,7 @@ fn update(profile: &mut Arc<Profile>, request: &ConsumerHeartbeat<'_>) {
     if is_bare && *profile.client_id == *request.client_id && *profile.client_host == *request.client_host {
         return;
     }
-    let old = if request.member_epoch == JOINS { Profile::default() } else { Profile::clone(profile) };
+    let old = if request.member_epoch == JOIN_EPOCH { Profile::default() } else { Profile::clone(profile) };
     let text = |new: Option<&str>, old| new.map_or(old, |new| (!new.is_empty()).then(|| new.into()));
     let names = |names: &Vec<&str>| names.iter().copied().map(Arc::from).collect::<BTreeSet<_>>();
     *profile = Arc::new(Profile {

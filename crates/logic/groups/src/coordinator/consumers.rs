@@ -7,7 +7,7 @@ use super::Groups;
 use crate::consumer::{self, Batch, Surroundings};
 use crate::context::{Purpose, Written};
 use crate::effects::Notices;
-use crate::membership::JOINS;
+use crate::membership::JOIN_EPOCH;
 use crate::memory::GROUP_BYTES;
 use crate::{
     Budget, Catalog, ConsumerBeat, ConsumerHeartbeat, Effects, Error, FetchOffsets, GroupConfig, Join, JoinRefused,
@@ -44,7 +44,8 @@ impl Groups {
     ) -> Result<ConsumerBeat, Refusal> {
         self.check_loaded()?;
         consumer::validate(request)?;
-        let (group_id, joins) = (request.group_id, request.member_epoch == JOINS);
+        let group_id = request.group_id;
+        let joins = request.member_epoch == JOIN_EPOCH;
         if self.shares.has(group_id) {
             return Err(Refusal::new(Error::GroupIdNotFound, "the group is a share group: use another group id"));
         }

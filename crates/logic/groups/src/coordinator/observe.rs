@@ -58,7 +58,7 @@ pub struct OffsetStatus {
     pub commit_timestamp_ms: i64,
     /// The time of the first known commit of this offset. It can be before the latest commit, because Java clients
     /// commit an unchanged offset again and again.
-    pub moved_timestamp_ms: i64,
+    pub first_commit_timestamp_ms: i64,
 }
 
 /// A member of any protocol. Every field is shared with the group, so its cost does not depend on the assignment.
@@ -176,7 +176,7 @@ impl Groups {
             partition,
             offset: it.offset,
             commit_timestamp_ms: it.commit_timestamp_ms,
-            moved_timestamp_ms: it.moved_timestamp_ms(),
+            first_commit_timestamp_ms: it.first_commit_timestamp_ms(),
         });
         GroupStatus {
             group_id: group.id().clone(),

@@ -117,8 +117,9 @@ impl Groups {
         catalog: &dyn Catalog,
         effects: &mut Effects,
     ) {
-        let (result, records) =
-            split(self.plan_share(group_id, catalog, effects, |group, around| group.reset(around, offsets, starts)));
+        let (result, records) = split(self.plan_share(group_id, catalog, effects, |group, around| {
+            group.reset_start_offsets(around, offsets, starts)
+        }));
         self.write_shares(ticket, Response::AlterShareOffsets(result), records, effects);
     }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use model::share::ShareConfig;
 
 use super::{Group, Surroundings};
-use crate::membership::{self, JOINS, LEAVES};
+use crate::membership::{self, JOIN_EPOCH, LEAVE_EPOCH};
 use crate::record::share::{Change, Current, Profile};
-use crate::{Budget, ConsumerBeat, Error, Now, Refusal, Settings, ShareBeat, ShareHeartbeat, limits};
+use crate::{Budget, ConsumerBeat, Error, Now, Refusal, Settings, ShareHeartbeat, ShareHeartbeatOutcome, limits};
 
 /// The checks that need no group.
 pub(crate) fn validate(request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
@@ -22,9 +22,9 @@ pub(crate) fn validate(request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
         (member_id.trim().is_empty(), "the member id is empty"),
         (rack_id.is_some_and(|id| id.trim().is_empty()), "the rack id is empty"),
         membership::check_lengths(texts),
-        (member_epoch < LEAVES, "the member epoch is below -1"),
+        (member_epoch < LEAVE_EPOCH, "the member epoch is below -1"),
         (
-            member_epoch == JOINS && topics.as_ref().is_none_or(Vec::is_empty),
+            member_epoch == JOIN_EPOCH && topics.as_ref().is_none_or(Vec::is_empty),
             "a member that joins must send its topics",
         ),
     ])
@@ -37,13 +37,16 @@ impl Group {
         around: &mut Surroundings<'_>,
         request: &ShareHeartbeat<'_>,
         config: &ShareConfig,
-    ) -> Result<ShareBeat, Refusal> {
+    ) -> Result<ShareHeartbeatOutcome, Refusal> {
         self.admit(around.settings, request)?;
         let id = request.member_id;
         let member_id = Arc::<str>::from(request.member_id);
-        if request.member_epoch == LEAVES {
+        if request.member_epoch == LEAVE_EPOCH {
             around.records = self.remove(std::slice::from_ref(&member_id));
-            return Ok(ShareBeat { beat: membership::left(member_id, LEAVES), withheld: Vec::new() });
+            return Ok(ShareHeartbeatOutcome {
+                beat: membership::leave_response(member_id, LEAVE_EPOCH),
+                awaiting_start_offsets: Vec::new(),
+            });
         }
         let before = self.members.get(id).map(|member| &member.profile);
         let profile = updated(before, request);
@@ -54,7 +57,7 @@ impl Group {
             has_new_topics = before.is_none_or(|before| before.topics != profile.topics);
         }
         let (mut assigned, is_final) = self.target_for(now, around, id, has_new_topics.then_some(&profile))?;
-        let withheld = self.withhold_unstarted(around, request, config, &mut assigned);
+        let awaiting_start_offsets = self.withhold_unstarted_partitions(around, request, config, &mut assigned);
         let current = self.current(id);
         let mut member_epoch = self.group_epoch();
         // A new assignment needs a new member epoch, which shows later whether the member has received it.
@@ -68,25 +71,26 @@ impl Group {
         }
         // A client sends its topics again after an error, when it may have missed an assignment.
         let is_news = request.member_epoch != member_epoch || request.topics.is_some();
-        let longest_ms = if is_final && withheld.is_empty() { i32::MAX } else { limits::SHORT_HEARTBEAT_MS };
+        let longest_ms =
+            if is_final && awaiting_start_offsets.is_empty() { i32::MAX } else { limits::SHORT_HEARTBEAT_MS };
         let beat = ConsumerBeat {
             member_id,
             member_epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms.min(longest_ms),
             assignment: is_news.then(|| Arc::unwrap_or_clone(assigned)),
         };
-        Ok(ShareBeat { beat, withheld })
+        Ok(ShareHeartbeatOutcome { beat, awaiting_start_offsets })
     }
 
     fn admit(&self, settings: &Settings, request: &ShareHeartbeat<'_>) -> Result<(), Refusal> {
-        let members_max = membership::size_max(settings.share_max_size);
+        let members_max = membership::members_max(settings.share_max_size);
         let current = self.current(request.member_id);
         match (request.member_epoch, self.members.contains_key(request.member_id)) {
-            (JOINS, false) if self.members.len() >= members_max => Err(Refusal::new(
+            (JOIN_EPOCH, false) if self.members.len() >= members_max => Err(Refusal::new(
                 Error::GroupMaxSizeReached,
                 format!("the share group has reached its limit of {members_max} members: see group.share.max.size"),
             )),
-            (JOINS, _) | (LEAVES, true) => Ok(()),
+            (JOIN_EPOCH, _) | (LEAVE_EPOCH, true) => Ok(()),
             (_, false) if self.is_vacant() => Err(Error::GroupIdNotFound.into()),
             (_, false) => Err(Error::UnknownMemberId.into()),
             (sent, true) if sent == current.member_epoch || sent == current.previous_epoch => Ok(()),
@@ -97,7 +101,7 @@ impl Group {
 
 /// Applies the fields that the request has.
 fn updated(before: Option<&Arc<Profile>>, request: &ShareHeartbeat<'_>) -> Arc<Profile> {
-    let before = before.filter(|_| request.member_epoch != JOINS).cloned().unwrap_or_default();
+    let before = before.filter(|_| request.member_epoch != JOIN_EPOCH).cloned().unwrap_or_default();
     let is_bare = request.rack_id.is_none() && request.topics.is_none();
     if is_bare && *before.client_id == *request.client_id && *before.client_host == *request.client_host {
         return before;

@@ -96,7 +96,7 @@ impl Group {
     }
 
     /// Plans new starts, each in a new state epoch. The offset -1 leaves a start undecided.
-    pub(crate) fn reset(
+    pub(crate) fn reset_start_offsets(
         &self,
         around: &mut Surroundings<'_>,
         offsets: &[(PartitionId, i64)],
@@ -120,7 +120,7 @@ impl Group {
                 self.count_partitions(around, id.topic_id, count)?;
             }
             let progress = match starts.get(&id) {
-                Some(Start::Found(found)) if found.leader_epoch() == Some(leader_epoch) && is_sound(found) => {
+                Some(Start::Found(found)) if found.leader_epoch() == Some(leader_epoch) && is_well_formed(found) => {
                     found.clone()
                 }
                 _ => Progress::reset_to(offset, leader_epoch),
@@ -152,10 +152,11 @@ pub(crate) fn after_store(
     settings: &Settings,
 ) -> Result<PartitionState, ProgressError> {
     // A leader drops a state that is fenced, so it does not repeat an unsound write for ever.
-    if before.state_epoch != Some(write.state_epoch) || !is_sound(&write.progress) {
+    if before.state_epoch != Some(write.state_epoch) || !is_well_formed(&write.progress) {
         return Err(ProgressError::Fenced);
     }
-    let (leader_epoch, progress) = (Some(write.leader_epoch), Some(Arc::new(write.progress)));
+    let leader_epoch = Some(write.leader_epoch);
+    let progress = Some(Arc::new(write.progress));
     let is_replaced = leader_epoch < before.leader_epoch;
     if is_replaced && settings.share_faults.accept_old_leader {
         return Ok(PartitionState { progress, ..*before });
@@ -166,7 +167,7 @@ pub(crate) fn after_store(
     Ok(PartitionState { leader_epoch, number: write.number, progress, ..*before })
 }
 
-pub(super) fn is_sound(progress: &Progress) -> bool {
+pub(super) fn is_well_formed(progress: &Progress) -> bool {
     let bounds = progress.unfinished.iter().flat_map(|range| [range.offsets.start, range.offsets.end]);
     progress.unfinished.len() <= limits::UNFINISHED_RANGES_MAX
         && progress.lineage.len() <= ANCESTORS_MAX

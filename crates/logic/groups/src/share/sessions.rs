@@ -19,18 +19,18 @@ impl Group {
         self.members.values_mut().for_each(|member| member.session.renew(now));
     }
 
-    pub(crate) fn expired(&self, now_ms: u64, settings: &Settings) -> Vec<Arc<str>> {
-        self.session_ends(settings).filter(|(_, at)| *at <= now_ms).map(|(id, _)| id.clone()).collect()
+    pub(crate) fn expired_members(&self, now_ms: u64, settings: &Settings) -> Vec<Arc<str>> {
+        self.session_expiries_ms(settings).filter(|(_, at)| *at <= now_ms).map(|(id, _)| id.clone()).collect()
     }
 
     /// When the next session ends that is still running; `u64::MAX` if there is none.
-    pub(crate) fn next_expiry(&self, now_ms: u64, settings: &Settings) -> u64 {
-        self.session_ends(settings).map(|(_, at)| at).filter(|at| *at > now_ms).fold(u64::MAX, u64::min)
+    pub(crate) fn next_session_expiry_ms(&self, now_ms: u64, settings: &Settings) -> u64 {
+        self.session_expiries_ms(settings).map(|(_, at)| at).filter(|at| *at > now_ms).fold(u64::MAX, u64::min)
     }
 
-    fn session_ends(&self, settings: &Settings) -> impl Iterator<Item = (&Arc<str>, u64)> {
-        let timeout_ms = self.session_timeout.ms(settings.share_max_session_timeout_ms);
-        self.members.iter().filter_map(move |(id, member)| Some((id, member.session.ends_at(timeout_ms)?)))
+    fn session_expiries_ms(&self, settings: &Settings) -> impl Iterator<Item = (&Arc<str>, u64)> {
+        let timeout_ms = self.session_timeout.ms_or(settings.share_max_session_timeout_ms);
+        self.members.iter().filter_map(move |(id, member)| Some((id, member.session.expires_at_ms(timeout_ms)?)))
     }
 
     pub(crate) fn remove(&self, member_ids: &[Arc<str>]) -> Vec<Record> {

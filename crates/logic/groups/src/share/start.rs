@@ -10,7 +10,7 @@ use std::sync::Arc;
 use model::PartitionId;
 use model::share::{FirstOffset, ShareConfig, Start, Starts};
 
-use super::progress::is_sound;
+use super::progress::is_well_formed;
 use super::{Group, Surroundings};
 use crate::assignor::Assignment;
 use crate::record::share::{Change, PartitionState};
@@ -20,50 +20,50 @@ impl Group {
     /// Removes the partitions for which the group has no start offset yet from the member's `target` assignment, and
     /// returns them. The start offsets in `request` count as known, and log records that store them are added to
     /// `around`.
-    pub(super) fn withhold_unstarted(
+    pub(super) fn withhold_unstarted_partitions(
         &self,
         around: &mut Surroundings<'_>,
         request: &ShareHeartbeat<'_>,
         config: &ShareConfig,
         target: &mut Arc<Assignment>,
     ) -> Vec<PartitionId> {
-        let started = self.plan_starts(&request.starts, &mut around.records);
+        let started = self.plan_start_offsets(&request.starts, &mut around.records);
         let owned = self.current(request.member_id).assigned;
         let can_skip = config.first_offset != FirstOffset::Earliest;
-        let mut withheld = Vec::new();
+        let mut awaiting_start_offsets = Vec::new();
         if !can_skip || *target == owned || around.settings.share_faults.assign_before_start {
-            return withheld;
+            return awaiting_start_offsets;
         }
         Arc::make_mut(target).retain(|public_id, partitions| {
             let Some(topic) = around.topics.find((*public_id).into()) else { return false };
             partitions.retain(|&partition| {
                 let id = PartitionId { topic_id: topic.id.into(), partition };
                 let is_owned = owned.get(public_id).is_some_and(|owned| owned.contains(&partition));
-                let must_wait = !is_owned && !started.contains(&id) && self.lacks_start(id);
-                withheld.extend(must_wait.then_some(id));
+                let must_wait = !is_owned && !started.contains(&id) && self.lacks_start_offset(id);
+                awaiting_start_offsets.extend(must_wait.then_some(id));
                 !must_wait
             });
             !partitions.is_empty()
         });
-        withheld
+        awaiting_start_offsets
     }
 
     /// Whether the group still needs a start offset for this partition. A partition that was added to its topic after
     /// the group began to use that topic needs none, because the group reads it from offset 0.
-    fn lacks_start(&self, id: PartitionId) -> bool {
+    fn lacks_start_offset(&self, id: PartitionId) -> bool {
         self.counts(id.topic_id).is_none() || self.partition_state(id).is_some_and(|state| state.progress.is_none())
     }
 
     /// Adds log records that store the start offsets in `starts`, as many as fit into one batch. Returns the partitions
     /// that may now be assigned to members.
-    fn plan_starts(&self, starts: &Starts, records: &mut Vec<Record>) -> BTreeSet<PartitionId> {
+    fn plan_start_offsets(&self, starts: &Starts, records: &mut Vec<Record>) -> BTreeSet<PartitionId> {
         let size = |record: &Record| record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
         let mut bytes: usize = records.iter().map(size).sum();
         let mut started = BTreeSet::new();
         for (&id, start) in starts {
             let Some(before) = self.partition_state(id).filter(|state| state.progress.is_none()) else { continue };
             if let Start::Found(progress) = start {
-                if bytes >= limits::SHARE_BATCH_BYTES || !is_sound(progress) {
+                if bytes >= limits::SHARE_BATCH_BYTES || !is_well_formed(progress) {
                     continue;
                 }
                 // Store the leader epoch in which the start offset was chosen, to fence the partition's earlier

@@ -64,7 +64,7 @@ pub const WITHOUT_EFFECT: [&str; 2] = ["consumer.assignment.interval.ms", "share
 pub const STALL_TIMEOUT: &str = "stall.timeout.ms";
 /// The bounds and the default of [`STALL_TIMEOUT`]. The default leaves room for Kafka Connect, which commits every
 /// minute.
-const STALL_TIMEOUT_MS: Bounded = Bounded { min: 1_000, default: 150_000, max: i32::MAX };
+const STALL_TIMEOUT_BOUNDS: Bounded = Bounded { min: 1_000, default: 150_000, max: i32::MAX };
 
 /// Longest value, which may have spaces around its number.
 const VALUE_BYTES_MAX: usize = 64;
@@ -88,7 +88,7 @@ pub fn settings_of(name: &str) -> [String; 3] {
 
 /// Returns a group's `stall.timeout.ms`, given the configs that clients have `stored` for the group.
 pub fn stall_timeout_ms(stored: Option<&Configs>) -> i32 {
-    STALL_TIMEOUT_MS.in_force(stored.and_then(|configs| configs.get(STALL_TIMEOUT)))
+    STALL_TIMEOUT_BOUNDS.in_force(stored.and_then(|configs| configs.get(STALL_TIMEOUT)))
 }
 
 impl GroupBounds {
@@ -149,7 +149,7 @@ impl GroupBounds {
             return is_valid.then_some(()).ok_or_else(|| format!("{name} must be a number from 0"));
         }
         if name == STALL_TIMEOUT {
-            let Bounded { min, max, .. } = STALL_TIMEOUT_MS;
+            let Bounded { min, max, .. } = STALL_TIMEOUT_BOUNDS;
             let is_valid = number(value).is_some_and(|number| number >= min);
             return is_valid.then_some(()).ok_or_else(|| format!("{name} must be a number from {min} to {max}"));
         }
@@ -157,7 +157,8 @@ impl GroupBounds {
             let known = [&NUMBERS[..], &CHOICES.map(|choice| choice.name), &[STALL_TIMEOUT]].concat().join(", ");
             return Err(format!("Unknown group config name: {name}. Groups here have: {known}"));
         }
-        let (Bounded { min, max, .. }, [lower, _, upper]) = (self.of(name), settings_of(name));
+        let Bounded { min, max, .. } = self.of(name);
+        let [lower, _, upper] = settings_of(name);
         let is_valid = number(value).is_some_and(|number| (min..=max).contains(&number));
         is_valid.then_some(()).ok_or_else(|| format!("{name} must be a number from {min} ({lower}) to {max} ({upper})"))
     }

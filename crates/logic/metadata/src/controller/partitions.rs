@@ -122,8 +122,8 @@ fn increase(
     if partitions.len() > room {
         return Err(CreatePartitionsError::TooManyPartitions);
     }
-    let allowed = AllowedChanges { may_change_id: false, may_rotate: request.assignments.is_none() };
-    placer.shards.spread(topic.id, &mut partitions, allowed);
+    let allowed = AllowedChanges { may_change_topic_id: false, may_rotate_replicas: request.assignments.is_none() };
+    placer.shard_spreader.spread(topic.id, &mut partitions, allowed);
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = topic.listing.first_epoch);
     Ok(NewPartitions { topic_id: topic.id.into(), partitions })
 }

@@ -21,7 +21,7 @@ use model::{BrokerId, TopicId, level};
 
 use super::names::COORDINATED;
 use crate::change::PartitionRecord;
-use crate::image::{Broker, CountsByBroker, CountsByShard, Image, PLACEMENT, Placement, Topic};
+use crate::image::{Broker, Image, PLACEMENT, PartitionCountsByBroker, PartitionCountsByShard, Placement, Topic};
 use ring::Ring;
 pub(super) use spread::AllowedChanges;
 use spread::ShardSpreader;
@@ -29,21 +29,24 @@ use spread::ShardSpreader;
 pub(super) struct Placer {
     image: Image,
     /// Includes the partitions that this request has already placed.
-    counts: CountsByBroker,
-    pub(super) shards: ShardSpreader,
+    counts: PartitionCountsByBroker,
+    pub(super) shard_spreader: ShardSpreader,
 }
 
 impl Placer {
     /// Places the topics of users.
     pub(super) fn new(image: &Image) -> Placer {
-        let shards = ShardSpreader::new(image.shard_counts().clone().with(coordinated(image), -1));
-        Placer { image: image.clone(), counts: image.broker_counts().clone().with(coordinated(image), -1), shards }
+        let shard_spreader = ShardSpreader::new(image.counts_by_shard().clone().with_topics(coordinated(image), -1));
+        let counts = image.counts_by_broker().clone().with_topics(coordinated(image), -1);
+        Placer { image: image.clone(), counts, shard_spreader }
     }
 
     /// Places the topics of coordinators.
     pub(super) fn for_coordinators(image: &Image) -> Placer {
-        let shards = ShardSpreader::new(CountsByShard::new(image.brokers().values()).with(coordinated(image), 1));
-        Placer { image: image.clone(), counts: CountsByBroker::default().with(coordinated(image), 1), shards }
+        let by_shard = PartitionCountsByShard::new(image.brokers().values()).with_topics(coordinated(image), 1);
+        let shard_spreader = ShardSpreader::new(by_shard);
+        let counts = PartitionCountsByBroker::default().with_topics(coordinated(image), 1);
+        Placer { image: image.clone(), counts, shard_spreader }
     }
 
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
@@ -108,7 +111,8 @@ impl Placer {
     }
 
     fn ring<'a>(&'a self, topic_id: TopicId, brokers: impl Iterator<Item = &'a Broker>) -> Ring<'a> {
-        Ring::new(brokers, &self.counts, topic_id, &CountsByBroker::default().with(self.image.topic(topic_id), 1))
+        let of_topic = PartitionCountsByBroker::default().with_topics(self.image.topic(topic_id), 1);
+        Ring::new(brokers, &self.counts, topic_id, &of_topic)
     }
 }
 

@@ -201,8 +201,8 @@ pub(super) fn create_topic(
             placed.map_err(CreateTopicError::InvalidReplicationFactor)?
         }
     };
-    let allowed = AllowedChanges { may_change_id: true, may_rotate: request.assignments.is_empty() };
-    let id = placer.shards.spread(id, &mut partitions, allowed);
+    let allowed = AllowedChanges { may_change_topic_id: true, may_rotate_replicas: request.assignments.is_empty() };
+    let id = placer.shard_spreader.spread(id, &mut partitions, allowed);
     let first_epoch = if rules.injected.restart_leader_epochs { 0 } else { image.epoch_floor(&request.name) };
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = first_epoch);
     let listing = Listing { first_epoch, ..Listing::default() }.recorded();

@@ -223,8 +223,8 @@ impl Image {
         for ((id, partition), step) in come.into_iter().map(|it| (it, 1)).chain(gone.into_iter().map(|it| (it, -1))) {
             let count = |count: &mut usize| *count = count.saturating_add_signed(step);
             count(&mut self.partition_count);
-            Arc::make_mut(&mut self.broker_counts).count(partition.target(), step);
-            Arc::make_mut(&mut self.shard_counts).count(id, partition, step);
+            Arc::make_mut(&mut self.counts_by_broker).count(partition.target(), step);
+            Arc::make_mut(&mut self.counts_by_shard).count(id, partition, step);
             partition.leader.iter().for_each(|broker| count(leaders.entry(*broker).or_default()));
             partition.replicas.iter().for_each(|broker| count(replicas.entry(*broker).or_default()));
         }
@@ -295,7 +295,7 @@ impl Image {
             self.set_feature(&SetFeature { name: CREATED_FEATURE.to_owned(), level: register.created_level }, delta)?;
         }
         Arc::make_mut(&mut self.brokers).insert(broker.id, Arc::new(broker));
-        self.recount_shards();
+        self.recount_if_shards_changed();
         self.change_partitions(&register.partitions, delta)
     }
 

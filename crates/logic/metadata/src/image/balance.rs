@@ -18,7 +18,7 @@ pub(super) const CREATED_FEATURE: &str = "chronik.created";
 /// The counts that the balancer evens out: a partition counts for its preferred leader, whichever broker leads it now,
 /// and a move counts as complete.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct CountsByBroker(BTreeMap<BrokerId, PartitionCounts>);
+pub(crate) struct PartitionCountsByBroker(BTreeMap<BrokerId, PartitionCounts>);
 
 /// How many partitions a broker or a shard leads, and of how many it has a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,34 +27,41 @@ pub(crate) struct PartitionCounts {
     pub(crate) replicas: isize,
 }
 
-impl CountsByBroker {
+impl PartitionCountsByBroker {
     pub(crate) fn of(&self, broker: BrokerId) -> PartitionCounts {
         self.0.get(&broker).copied().unwrap_or_default()
     }
 
-    /// Adds `step` partitions with these replicas, the preferred leader first.
-    pub(crate) fn count(&mut self, target: &[BrokerId], step: isize) {
+    /// Adds `count_change` partitions with these replicas, the preferred leader first.
+    pub(crate) fn count(&mut self, target: &[BrokerId], count_change: isize) {
         for (place, broker) in target.iter().enumerate() {
             let share = self.0.entry(*broker).or_default();
-            share.leaders += if place == 0 { step } else { 0 };
-            share.replicas += step;
+            share.leaders += if place == 0 { count_change } else { 0 };
+            share.replicas += count_change;
             if share.replicas == 0 {
                 self.0.remove(broker);
             }
         }
     }
 
-    /// Adds each partition of these topics `step` times.
-    pub(crate) fn with<'a>(mut self, topics: impl IntoIterator<Item = &'a Arc<Topic>>, step: isize) -> CountsByBroker {
-        topics.into_iter().flat_map(|topic| topic.partitions.values()).for_each(|it| self.count(it.target(), step));
+    /// Adds each partition of these topics `count_change` times.
+    pub(crate) fn with_topics<'a>(
+        mut self,
+        topics: impl IntoIterator<Item = &'a Arc<Topic>>,
+        count_change: isize,
+    ) -> PartitionCountsByBroker {
+        topics
+            .into_iter()
+            .flat_map(|topic| topic.partitions.values())
+            .for_each(|it| self.count(it.target(), count_change));
         self
     }
 }
 
 impl Image {
     /// The numbers of leaders and replicas on each broker, over all topics that are not deleted.
-    pub(crate) fn broker_counts(&self) -> &CountsByBroker {
-        &self.broker_counts
+    pub(crate) fn counts_by_broker(&self) -> &PartitionCountsByBroker {
+        &self.counts_by_broker
     }
 
     /// Whether the broker is being emptied. It gets no new replicas.

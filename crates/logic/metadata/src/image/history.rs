@@ -88,7 +88,7 @@ impl History {
     /// Whether this history includes the metadata change `change_id`, but is on the way to forgetting it. The history
     /// remembers only the last `TERMS_MAX` controller terms, and this is true once an eighth of that number have begun
     /// since the change. Whoever has stored the id should then store a newer one.
-    pub fn is_fading(&self, change_id: (u32, u64)) -> bool {
+    pub fn is_aging_out(&self, change_id: (u32, u64)) -> bool {
         let later_terms = self.terms.iter().filter(|term| term.first_index > change_id.1);
         self.remembers(change_id) && later_terms.count() >= TERMS_MAX / 8
     }

@@ -140,7 +140,7 @@ impl Image {
 
     pub(super) fn unregister(&mut self, broker: BrokerId, delta: &mut Delta) -> Result<(), String> {
         Arc::make_mut(&mut self.brokers).remove(&broker).ok_or_else(|| format!("no broker {}", broker.0))?;
-        self.recount_shards();
+        self.recount_if_shards_changed();
         Arc::make_mut(&mut self.broker_configs).remove(&Some(broker));
         Arc::make_mut(&mut self.defaults).remove(&broker);
         Arc::make_mut(&mut self.declared_settings).remove(&broker);

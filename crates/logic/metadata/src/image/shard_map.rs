@@ -42,13 +42,13 @@ impl ShardMap {
 
     /// Returns the shard that owns a partition; any shard if the metadata has no such `partition`.
     pub fn shard_of(&self, id: PartitionId, partition: Option<&Partition>) -> ShardId {
-        self.with_stride(id, partition.map_or(0, |partition| partition.stride))
+        self.shard_with_stride(id, partition.map_or(0, |partition| partition.stride))
     }
 
     /// Returns candidates for a new topic's id: `id` itself, and then ids that differ from it in a few of its random
     /// bits. For every shard of a broker with up to `shards` shards, at least one candidate puts partition 0 on that
     /// shard.
-    pub(crate) fn variants(id: TopicId, shards: u16) -> impl Iterator<Item = TopicId> {
+    pub(crate) fn topic_id_variants(id: TopicId, shards: u16) -> impl Iterator<Item = TopicId> {
         let (high, low) = id.0.as_u64_pair();
         (0..u64::from(shards).next_power_of_two())
             .map(move |bits| TopicId(Uuid::from_u64_pair(high, low ^ (bits << 32))))
@@ -60,7 +60,7 @@ impl ShardMap {
         ((high ^ low.rotate_left(32)) % shards as u64) as usize
     }
 
-    pub(crate) fn with_stride(&self, id: PartitionId, stride: u32) -> ShardId {
+    pub(crate) fn shard_with_stride(&self, id: PartitionId, stride: u32) -> ShardId {
         let first = ShardMap::first_shard(id.topic_id, self.shards as usize) as u64;
         let index = u64::from(id.partition.unsigned_abs());
         let skipped = match u64::from(if stride > 0 { stride } else { self.default_stride }) {
@@ -95,7 +95,7 @@ mod tests {
     fn fewest_and_most(shards: u32, stride: u32, partitions: impl Iterator<Item = u32>) -> (usize, usize) {
         let map = ShardMap { shards: shards.into(), default_stride: 0 };
         let mut counts = vec![0; shards as usize];
-        partitions.for_each(|partition| counts[map.with_stride(id(partition), stride).0] += 1);
+        partitions.for_each(|partition| counts[map.shard_with_stride(id(partition), stride).0] += 1);
         (*counts.iter().min().unwrap(), *counts.iter().max().unwrap())
     }
 
@@ -118,14 +118,14 @@ mod tests {
     #[test]
     fn without_strides_partitions_only_go_round_the_shards() {
         let map = ShardMap { shards: 15, default_stride: 0 };
-        assert!((0..100).all(|partition| map.with_stride(id(partition), 0).0 == (5 + partition as usize) % 15));
+        assert!((0..100).all(|partition| map.shard_with_stride(id(partition), 0).0 == (5 + partition as usize) % 15));
     }
 
     #[test]
     fn the_brokers_stride_applies_only_to_partitions_without_one() {
         let shards = |default_stride, stride| -> Vec<ShardId> {
             (0..100)
-                .map(|partition| ShardMap { shards: 15, default_stride }.with_stride(id(partition), stride))
+                .map(|partition| ShardMap { shards: 15, default_stride }.shard_with_stride(id(partition), stride))
                 .collect()
         };
         assert_eq!(shards(3, 0), shards(0, 3));

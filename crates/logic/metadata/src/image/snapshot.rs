@@ -248,7 +248,7 @@ impl ImageRecord {
             let broker = Broker { leaving: record.leaving, ..broker };
             brokers.insert(broker.id, Arc::new(broker));
         }
-        image.recount_shards();
+        image.recount_if_shards_changed();
         let owners = Arc::make_mut(&mut image.broker_configs);
         for record in self.broker_configs {
             let value = |config: ConfigRecord| config.value.map(|value| (config.name, value));

@@ -128,9 +128,11 @@ proptest! {
             *replicas.entry(*broker).or_insert(0usize) += 1;
         }
         prop_assert_eq!(&replicas, image.replica_counts());
-        prop_assert_eq!(&super::CountsByBroker::default().with(image.listed_topics(), 1), image.broker_counts());
-        let recounted = super::CountsByShard::new(image.brokers().values()).with(image.listed_topics(), 1);
-        prop_assert_eq!(&recounted, image.shard_counts());
+        let recounted = super::PartitionCountsByBroker::default().with_topics(image.listed_topics(), 1);
+        prop_assert_eq!(&recounted, image.counts_by_broker());
+        let recounted =
+            super::PartitionCountsByShard::new(image.brokers().values()).with_topics(image.listed_topics(), 1);
+        prop_assert_eq!(&recounted, image.counts_by_shard());
         prop_assert_eq!(image.directories.len(), image.topics().count());
         for topic in image.topics() {
             prop_assert!(image.has_directory(&topic.directory));

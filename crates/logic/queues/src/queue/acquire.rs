@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use model::Monotonic;
 
-use super::suspects::Suspicion;
+use super::suspects::PoisonSuspicion;
 use super::{Queue, Span, count, join};
 use crate::{AcquireMode, Delivery, Holder};
 
@@ -30,22 +30,22 @@ pub struct Demand {
 pub struct Grant {
     /// The locked records, in the order of their offsets.
     pub deliveries: Vec<Delivery>,
-    records: usize,
+    record_count: usize,
     /// Set if the locked records have failed so often that they are delivered apart from others. The first locked
-    /// record decides this field and `suspects_max`.
-    suspicion: Option<Suspicion>,
-    suspects_max: usize,
+    /// record decides this field and `suspected_records_max`.
+    poison_suspicion: Option<PoisonSuspicion>,
+    suspected_records_max: usize,
 }
 
 impl Grant {
-    pub fn records(&self) -> usize {
-        self.records
+    pub fn record_count(&self) -> usize {
+        self.record_count
     }
 
     /// Whether the share fetch's response must have no records of other partitions, because a locked record has failed
     /// so often that it may be a poison record.
-    pub fn is_alone(&self) -> bool {
-        self.suspicion.is_some_and(|it| it.is_alone)
+    pub fn excludes_other_partitions(&self) -> bool {
+        self.poison_suspicion.is_some_and(|it| it.excludes_other_partitions)
     }
 
     fn end_offset(&self) -> i64 {
@@ -57,19 +57,19 @@ impl Queue {
     /// The first offset that a share fetch can lock; `None` if no record awaits redelivery and the limit on locked
     /// records is reached.
     pub fn next_offset(&self) -> Option<i64> {
-        self.available_from(i64::MIN, self.free_locks()).next().map(|span| span.offsets.start)
+        self.lockable_spans_from(i64::MIN, self.free_locks()).next().map(|span| span.offsets.start)
     }
 
     /// The offset at which the next read for `grant` begins; `None` if the grant can take no more records.
-    pub fn next_read(&self, demand: Demand, grant: &Grant) -> Option<i64> {
-        let next = self.available_from(grant.end_offset(), self.free_locks()).next()?;
-        (self.room(demand, grant, &next) > 0).then_some(next.offsets.start)
+    pub fn next_read_offset(&self, demand: Demand, grant: &Grant) -> Option<i64> {
+        let next = self.lockable_spans_from(grant.end_offset(), self.free_locks()).next()?;
+        (self.records_that_fit(demand, grant, &next) > 0).then_some(next.offsets.start)
     }
 
     /// How many offsets below `end_offset` could be locked now.
     pub fn available(&self, end_offset: i64) -> usize {
         let below_end = |span: Span| count(&(span.offsets.start..span.offsets.end.min(end_offset)));
-        self.available_from(i64::MIN, self.free_locks()).map(below_end).sum()
+        self.lockable_spans_from(i64::MIN, self.free_locks()).map(below_end).sum()
     }
 
     /// Locks available records in the offset range `read`, which was just read from the log, and adds them to `grant`.
@@ -87,7 +87,7 @@ impl Queue {
         let mut free_locks = self.free_locks();
         let mut from = read.start.max(grant.end_offset());
         loop {
-            let next = self.available_from(from, free_locks).next();
+            let next = self.lockable_spans_from(from, free_locks).next();
             let Some(next) = next.filter(|it| it.offsets.start < read.end) else { break };
             let start = next.offsets.start;
             let batch = batches.get(batches.partition_point(|batch| batch.end <= start));
@@ -96,13 +96,13 @@ impl Queue {
                 self.skip(start..from);
                 continue;
             };
-            let room = self.room(demand, grant, &next);
+            let room = self.records_that_fit(demand, grant, &next);
             if room == 0 {
                 break;
             }
-            if grant.records == 0 {
-                grant.suspicion = self.suspicion(&next);
-                grant.suspects_max = room;
+            if grant.record_count == 0 {
+                grant.poison_suspicion = self.poison_suspicion(&next);
+                grant.suspected_records_max = room;
             }
             let records = room.min(count(&(start..next.offsets.end.min(batch.end).min(read.end))));
             let offsets = start..start + records as i64;
@@ -116,7 +116,7 @@ impl Queue {
                 self.spans[index] = locked;
             }
             from = offsets.end;
-            grant.records += records;
+            grant.record_count += records;
             grant.deliveries.push(Delivery { offsets, count: next.deliveries.saturating_add(1) });
         }
         grant.deliveries.dedup_by(|next, one| one.count == next.count && join(&mut one.offsets, &next.offsets));
@@ -125,21 +125,23 @@ impl Queue {
 
     /// How many more records of one batch may be added to `grant`, if they have failed as often and in the same way as
     /// those of `next`.
-    fn room(&self, demand: Demand, grant: &Grant, next: &Span) -> usize {
-        let wanted = demand.records_max.min(demand.allowance).saturating_sub(grant.records);
-        let suspicion = self.suspicion(next);
-        if wanted == 0 || grant.records > 0 && suspicion != grant.suspicion {
+    fn records_that_fit(&self, demand: Demand, grant: &Grant, next: &Span) -> usize {
+        let wanted = demand.records_max.min(demand.allowance).saturating_sub(grant.record_count);
+        let poison_suspicion = self.poison_suspicion(next);
+        if wanted == 0 || grant.record_count > 0 && poison_suspicion != grant.poison_suspicion {
             return 0;
         }
-        match suspicion {
-            None if demand.mode == AcquireMode::BatchOptimized => demand.allowance - grant.records,
+        match poison_suspicion {
+            None if demand.mode == AcquireMode::BatchOptimized => demand.allowance - grant.record_count,
             None => wanted,
-            Some(_) if grant.records > 0 => wanted.min(grant.suspects_max - grant.records),
-            Some(Suspicion { is_alone: true, .. }) if !demand.is_first => 0,
-            Some(Suspicion { halvings, .. }) => {
-                let alike = self.available_from(next.offsets.start, 0).take_while(|it| self.suspicion(it) == suspicion);
+            Some(_) if grant.record_count > 0 => wanted.min(grant.suspected_records_max - grant.record_count),
+            Some(PoisonSuspicion { excludes_other_partitions: true, .. }) if !demand.is_first => 0,
+            Some(PoisonSuspicion { fetch_size_halvings, .. }) => {
+                let alike = self
+                    .lockable_spans_from(next.offsets.start, 0)
+                    .take_while(|it| self.poison_suspicion(it) == poison_suspicion);
                 let suspects: usize = alike.map(|span| count(&span.offsets)).sum();
-                suspects.min(wanted).unbounded_shr(halvings).max(1)
+                suspects.min(wanted).unbounded_shr(fetch_size_halvings).max(1)
             }
         }
     }
@@ -151,7 +153,7 @@ impl Queue {
     /// The ranges of records from offset `from` on that can be locked. Unlocked records that were delivered before come
     /// first. Up to `free_locks` records that were never delivered follow, unless `from` lies beyond the first of
     /// those, which would leave a gap.
-    fn available_from(&self, from: i64, free_locks: usize) -> impl Iterator<Item = Span> {
+    fn lockable_spans_from(&self, from: i64, free_locks: usize) -> impl Iterator<Item = Span> {
         let released = self.spans[self.index_of(from)..].iter().filter(|span| span.lock.is_none());
         let new = self.end_offset..self.end_offset.saturating_add(free_locks as i64);
         released

@@ -14,44 +14,44 @@ use super::{DeliveryEnd, Lock, Queue, Span};
 use crate::Verdict;
 
 /// A record that a consumer has released is treated as a possible poison record, and delivered apart from others, only
-/// after this many deliveries. Otherwise, with a delivery limit of 2, each record's first retry would take a poll of
-/// its own.
-const RELEASED_DELIVERIES_MIN: u16 = 2;
+/// after at least this many deliveries. Otherwise, with a delivery limit of 2, each record's first retry would take a
+/// poll of its own.
+const DELIVERIES_BEFORE_ISOLATION_MIN: u16 = 2;
 
 /// How strictly records that keep failing, and so may be poison records, are delivered apart from others. All records
 /// that one fetch gets from a partition have the same value of this type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Suspicion {
+pub(super) struct PoisonSuspicion {
     /// How many times the number of suspected records that one fetch may get is halved. The fetch always gets at least
     /// one.
-    pub(super) halvings: u32,
+    pub(super) fetch_size_halvings: u32,
     /// Whether a response with the suspected records must have no records of other partitions.
-    pub(super) is_alone: bool,
+    pub(super) excludes_other_partitions: bool,
 }
 
 /// What acknowledgements have shown about whether the group's consumers fail single records or whole polls.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ConsumerBehavior {
     /// The lock of the record that was released last. Records of the same fetch have equal locks.
-    released: Option<Lock>,
+    last_released_lock: Option<Lock>,
     /// The lock of the record that was accepted last.
-    accepted: Option<Lock>,
+    last_accepted_lock: Option<Lock>,
     /// Whether consumers seem to succeed or fail for each record separately. It is set when one releases a record and
     /// then accepts another of the same fetch. It is cleared when one releases new records without accepting any,
     /// because its whole poll may have failed.
-    judges_each_record: bool,
+    fails_records_individually: bool,
 }
 
 impl ConsumerBehavior {
     pub(super) fn observe(&mut self, span: &Span, verdict: Verdict) {
         match verdict {
             Verdict::Release => {
-                self.released = span.lock;
-                self.judges_each_record &= span.deliveries > 0 || self.accepted == span.lock;
+                self.last_released_lock = span.lock;
+                self.fails_records_individually &= span.deliveries > 0 || self.last_accepted_lock == span.lock;
             }
             Verdict::Accept => {
-                self.accepted = span.lock;
-                self.judges_each_record |= self.released == span.lock;
+                self.last_accepted_lock = span.lock;
+                self.fails_records_individually |= self.last_released_lock == span.lock;
             }
             Verdict::Gap | Verdict::Reject | Verdict::Renew => {}
         }
@@ -59,17 +59,17 @@ impl ConsumerBehavior {
 }
 
 impl Queue {
-    pub(super) fn suspicion(&self, span: &Span) -> Option<Suspicion> {
+    pub(super) fn poison_suspicion(&self, span: &Span) -> Option<PoisonSuspicion> {
         let limit = self.config.delivery_limit;
         let beyond_half = span.deliveries.checked_sub(limit.div_ceil(2))?;
         let is_last = span.deliveries.saturating_add(1) >= limit;
-        let halvings = if is_last { usize::BITS } else { u32::from(beyond_half) + 1 };
-        let is_alone = match span.ending {
-            DeliveryEnd::Released if span.deliveries < RELEASED_DELIVERIES_MIN => return None,
-            DeliveryEnd::Released if self.consumer_behavior.judges_each_record && !is_last => return None,
-            DeliveryEnd::Released => is_last && !self.consumer_behavior.judges_each_record,
+        let fetch_size_halvings = if is_last { usize::BITS } else { u32::from(beyond_half) + 1 };
+        let excludes_other_partitions = match span.delivery_end {
+            DeliveryEnd::Released if span.deliveries < DELIVERIES_BEFORE_ISOLATION_MIN => return None,
+            DeliveryEnd::Released if self.consumer_behavior.fails_records_individually && !is_last => return None,
+            DeliveryEnd::Released => is_last && !self.consumer_behavior.fails_records_individually,
             DeliveryEnd::Unanswered | DeliveryEnd::Exhausted => true,
         };
-        Some(Suspicion { halvings, is_alone })
+        Some(PoisonSuspicion { fetch_size_halvings, excludes_other_partitions })
     }
 }

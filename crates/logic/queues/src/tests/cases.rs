@@ -147,6 +147,6 @@ fn a_later_read_neither_goes_back_nor_adds_to_a_last_delivery() {
         let mut grant = Grant::default();
         queue.acquire(ms(0), demand(1, 9), 0..1, &[0..1], &mut grant);
         queue.advance(ms(30), 0, CONFIG);
-        assert_eq!(queue.next_read(demand(1, 9), &grant), expected);
+        assert_eq!(queue.next_read_offset(demand(1, 9), &grant), expected);
     }
 }

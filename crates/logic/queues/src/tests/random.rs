@@ -86,7 +86,8 @@ impl Run {
     /// The read may be outdated, and compaction may have removed any batch.
     fn acquire(&mut self, by: u64) {
         let start = (self.next_offset().unwrap_or(0) + self.random.random_range(-3..2)).max(0);
-        let (mut end, mut batches) = (start, Vec::new());
+        let mut end = start;
+        let mut batches = Vec::new();
         for _ in 0..self.random.random_range(0..5) {
             let batch = end..end + self.random.random_range(1..7);
             end = batch.end;
@@ -131,7 +132,7 @@ impl Run {
             self.records[index] = Record::Finished;
             is_skipping = !exists;
             if exists {
-                assert_eq!((left.next(), grant.is_alone()), (Some(&(offset, ended + 1)), is_alone));
+                assert_eq!((left.next(), grant.excludes_other_partitions()), (Some(&(offset, ended + 1)), is_alone));
                 assert_eq!(*first_apart.get_or_insert(apart), apart);
                 assert!(!matches!(apart, Some((1, _))) || got.len() == 1);
                 assert!(demand.is_first || !is_alone);

@@ -56,7 +56,7 @@ impl Backlog {
             for it in &grant.deliveries {
                 jobs.extend(it.offsets.clone().map(|offset| Job { partition, offset, delivery: it.count }));
             }
-            if grant.is_alone() {
+            if grant.excludes_other_partitions() {
                 break;
             }
         }

@@ -58,7 +58,7 @@ impl ReplicaStatus<'_> {
     }
 
     /// The progress of the replica that would lead if this site were lost: the furthest one in another site.
-    pub fn standby(&self, log_end: i64) -> Option<FollowerProgress> {
+    pub fn best_standby_progress(&self, log_end: i64) -> Option<FollowerProgress> {
         let elsewhere = self.0.others.iter().filter(|replica| replica.mode != Mode::Local);
         elsewhere.max_by_key(|replica| replica.flushed_end).map(|replica| self.0.progress(replica, log_end))
     }
@@ -84,7 +84,7 @@ impl ReplicaStatus<'_> {
 
     /// Progress of the other replicas; `log_end` is the leader's log end offset.
     #[inline]
-    pub fn others(&self, log_end: i64) -> impl Iterator<Item = FollowerProgress> {
+    pub fn follower_progress(&self, log_end: i64) -> impl Iterator<Item = FollowerProgress> {
         self.0.others.iter().map(move |replica| self.0.progress(replica, log_end))
     }
 

@@ -16,7 +16,7 @@ fn state() -> State {
         status: Status::Prepare(Outcome::Commit),
         partitions: Partitions([(partition(b'a', 0).topic_id, topic)].into()),
         is_v2: true,
-        has_refused_add: false,
+        has_refused_add_partitions: false,
         updated_ms: 0x20,
         started_ms: 0x10,
     }

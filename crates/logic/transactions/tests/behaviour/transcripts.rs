@@ -157,10 +157,11 @@ fn show_response(response: Response) -> String {
 }
 
 fn show_state(state: &State) -> String {
-    let (producer, partitions) = (show_producer(state.producer), show_partitions(state.partitions.ids()));
+    let producer = show_producer(state.producer);
+    let partitions = show_partitions(state.partitions.ids());
     let next_id = state.next_id.map(|id| format!(" next={}", id.0)).unwrap_or_default();
     let predecessor = state.predecessor.map(|it| format!(" was={}", show_producer(it))).unwrap_or_default();
-    let refused_add = if state.has_refused_add { " refused-add" } else { "" };
+    let refused_add = if state.has_refused_add_partitions { " refused-add" } else { "" };
     format!("{} {producer}{partitions}{next_id}{predecessor}{refused_add}", state.status.name())
 }
 

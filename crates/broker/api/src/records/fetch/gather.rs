@@ -13,164 +13,177 @@ use mesh::message::{Fetched, Isolation, Slot, SubscriptionId};
 use model::PartitionId;
 
 use super::Terms;
-use super::draft::{Draft, Outcome};
-use super::partitions::Partitions;
+use super::draft::{PartitionOutcome, ResponseDraft};
+use super::partitions::SessionPartitions;
 use super::session::FetchSession;
-use super::subscriptions::Subscriptions;
+use super::subscriptions::PushSubscriptions;
 use crate::RequestContext;
 use crate::broker::Stopping;
 use crate::records::room;
 
 /// The state of one fetch request while it collects records for its response.
-pub(super) struct Gathering<'a> {
+pub(super) struct RecordGatherer<'a> {
     pub(super) context: &'a RequestContext,
     pub(super) terms: &'a Terms,
-    pub(super) partitions: &'a mut Partitions,
-    pub(super) subscriptions: &'a mut Subscriptions,
-    pub(super) draft: Draft,
+    pub(super) partitions: &'a mut SessionPartitions,
+    pub(super) subscriptions: &'a mut PushSubscriptions,
+    pub(super) draft: ResponseDraft,
     /// Under the read policy `safe`: the partitions whose replicas have confirmed that they are up to date. `None`
     /// until they have been asked.
-    pub(super) proven: Option<BTreeSet<PartitionId>>,
+    pub(super) up_to_date_partitions: Option<BTreeSet<PartitionId>>,
 }
 
 pub(super) async fn gather(
     context: &RequestContext,
     terms: &Terms,
     session: &mut FetchSession,
-) -> Result<Draft, Stopping> {
+) -> Result<ResponseDraft, Stopping> {
     let FetchSession { partitions, subscriptions, .. } = session;
     if terms.is_safe {
         // Under the read policy `safe`, a replica must confirm that it is up to date for every fetch, even if it has no
         // new records. So ask the shards for all partitions, instead of relying on pushed records.
-        partitions.make_all_due();
+        partitions.mark_all_for_read();
     }
-    let mut gathering = Gathering { context, terms, partitions, subscriptions, draft: Draft::default(), proven: None };
+    let mut gatherer = RecordGatherer {
+        context,
+        terms,
+        partitions,
+        subscriptions,
+        draft: ResponseDraft::default(),
+        up_to_date_partitions: None,
+    };
     loop {
-        gathering.take_available().await?;
-        let Some(missing_bytes) = gathering.missing_bytes() else { break };
-        if gathering.wait_for(missing_bytes).await.is_none() {
+        gatherer.gather_available_records().await?;
+        let Some(bytes_to_wait_for) = gatherer.bytes_to_wait_for() else { break };
+        if gatherer.wait_for_bytes(bytes_to_wait_for).await.is_none() {
             break;
         }
     }
-    gathering.refuse_revoked();
-    gathering.prepare_next_fetch();
-    Ok(gathering.draft)
+    gatherer.recheck_acls();
+    gatherer.mark_partitions_to_reread();
+    Ok(gatherer.draft)
 }
 
-impl Gathering<'_> {
-    async fn take_available(&mut self) -> Result<(), Stopping> {
+impl RecordGatherer<'_> {
+    async fn gather_available_records(&mut self) -> Result<(), Stopping> {
         if self.subscriptions.are_outdated(&self.terms.reader) {
-            self.subscriptions.on_renewed(&self.terms.reader);
+            self.subscriptions.mark_up_to_date(&self.terms.reader);
             self.discard_draft();
-            self.partitions.make_all_due();
+            self.partitions.mark_all_for_read();
         }
-        self.subscriptions.adjust_credit();
-        self.read_due().await?;
-        self.take_reports().await;
-        self.read_due().await
+        self.subscriptions.adjust_push_credit();
+        self.read_marked_partitions().await?;
+        self.take_pushed_records().await;
+        self.read_marked_partitions().await
     }
 
-    async fn take_reports(&mut self) {
+    async fn take_pushed_records(&mut self) {
         let RequestContext { broker, session, .. } = self.context;
-        let report = self.subscriptions.feed.take(|shard| session.affinity.on_call(shard)).await;
+        let report = self.subscriptions.feed.take_reports(|shard| session.affinity.on_call(shard)).await;
         if !report.deliveries.is_empty() {
             broker.metrics.fetch_partitions.add(report.deliveries.len() as u64);
             let all = report.deliveries.iter().map(|(_, fetched)| fetched).chain(self.draft.all_fetched());
-            self.draft.try_reserve(broker, all.map(Fetched::held_bytes).sum());
-            self.draft.reserve_partitions(report.deliveries.len());
-            report.deliveries.into_iter().for_each(|(id, fetched)| self.on_delivery(id, fetched));
-            self.draft.settle(broker);
+            self.draft.try_reserve_memory(broker, all.map(Fetched::held_bytes).sum());
+            self.draft.preallocate_outcomes(report.deliveries.len());
+            report.deliveries.into_iter().for_each(|(id, fetched)| self.on_pushed_records(id, fetched));
+            self.draft.fit_memory_to_records(broker);
         }
-        for id in report.ended {
+        for id in report.ended_subscriptions {
             if self.partitions.is_subscribed(id) {
-                self.partitions.make_due(id.slot);
+                self.partitions.mark_for_read(id.slot);
             }
         }
     }
 
-    fn on_delivery(&mut self, id: SubscriptionId, fetched: Fetched) {
+    fn on_pushed_records(&mut self, id: SubscriptionId, fetched: Fetched) {
         if !self.partitions.is_subscribed(id) {
             return;
         }
-        match fetched.records.len() <= self.room_of(id.slot) && fetched.bytes() <= self.room() {
-            true => self.add(id, Ok(fetched)),
-            false => self.partitions.make_due(id.slot),
+        match fetched.records.len() <= self.partition_bytes_left(id.slot)
+            && fetched.bytes() <= self.response_bytes_left()
+        {
+            true => self.append_outcome(id, Ok(fetched)),
+            false => self.partitions.mark_for_read(id.slot),
         }
     }
 
     /// The bytes that may still be added to the response, within its size limit and its reserved memory.
-    pub(super) fn room(&self) -> usize {
-        self.draft.room().min(self.terms.bytes_max).saturating_sub(self.draft.bytes())
+    pub(super) fn response_bytes_left(&self) -> usize {
+        self.draft.reserved_bytes().min(self.terms.bytes_max).saturating_sub(self.draft.bytes())
     }
 
     /// The bytes that may still be added for one partition, within the client's limit for that partition.
-    pub(super) fn room_of(&self, slot: Slot) -> usize {
+    pub(super) fn partition_bytes_left(&self, slot: Slot) -> usize {
         let used = self.draft.fetched(slot).map_or(0, |fetched| fetched.records.len());
         self.partitions[slot].wanted.bytes_max.saturating_sub(used)
     }
 
     /// Appends `outcome` to the partition's records in the unfinished response. The outcome is the result of a read, or
     /// has records that a shard has pushed.
-    pub(super) fn add(&mut self, id: SubscriptionId, outcome: Outcome) {
+    pub(super) fn append_outcome(&mut self, id: SubscriptionId, outcome: PartitionOutcome) {
         let offset = self.partitions[id.slot].wanted.offset;
         let isolation = self.terms.reader.isolation;
-        let earlier = self.draft.set(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
+        let earlier = self.draft.replace_outcome(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
         let outcome = match (earlier.filter(|earlier| earlier.next_offset != offset), outcome) {
             (None, outcome) => outcome,
             (Some(earlier), Ok(later)) if may_join_reads(offset, isolation, &earlier, &later) => {
-                Ok(earlier.joined(later))
+                Ok(earlier.joined_with(later))
             }
-            (Some(_), _) => return self.partitions.make_due(id.slot),
+            (Some(_), _) => return self.partitions.mark_for_read(id.slot),
         };
         if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(isolation)) {
             self.partitions.on_subscribed(id, fetched.next_offset);
         }
-        self.draft.set(id.slot, outcome);
+        self.draft.replace_outcome(id.slot, outcome);
     }
 
     pub(super) fn discard_draft(&mut self) {
-        std::mem::take(&mut self.draft).outcomes().iter().for_each(|(slot, _)| self.partitions.make_due(*slot));
+        std::mem::take(&mut self.draft).outcomes().iter().for_each(|(slot, _)| self.partitions.mark_for_read(*slot));
     }
 
     /// How many more bytes of records the fetch must wait for; `None` if the fetch must be answered now.
-    fn missing_bytes(&self) -> Option<usize> {
+    fn bytes_to_wait_for(&self) -> Option<usize> {
         let Terms { reader, bytes_min, bytes_max, deadline, .. } = self.terms;
-        let may_wait = |outcome: &Outcome| outcome.as_ref().is_ok_and(|it| it.is_at_end(reader.isolation));
-        let missing_bytes = bytes_min.min(bytes_max).saturating_sub(self.draft.bytes());
-        let waits = missing_bytes > 0
+        let may_wait = |outcome: &PartitionOutcome| outcome.as_ref().is_ok_and(|it| it.is_at_end(reader.isolation));
+        let bytes_to_wait_for = bytes_min.min(bytes_max).saturating_sub(self.draft.bytes());
+        let waits = bytes_to_wait_for > 0
             && !self.partitions.is_empty()
             && self.draft.outcomes().iter().all(|(_, outcome)| may_wait(outcome))
             && self.context.broker.rt.now() < *deadline;
-        waits.then_some(missing_bytes)
+        waits.then_some(bytes_to_wait_for)
     }
 
     /// Waits until `bytes` more may have arrived, or until the fetch's deadline. Returns `None` if the wait was cut
     /// short, and the fetch must be answered with what it has.
-    async fn wait_for(&self, bytes: usize) -> Option<()> {
+    async fn wait_for_bytes(&self, bytes: usize) -> Option<()> {
         let broker = &self.context.broker;
         if broker.config.injected.fetch_oversleeps {
             broker.rt.sleep_until(self.terms.deadline).await;
         }
-        let changed = or(self.subscriptions.feed.until_it_has(bytes), broker.rt.sleep_until(self.terms.deadline));
-        room::unless_needed(self.context, self.draft.permit().map(AsRef::as_ref), changed).await
+        let changed = or(self.subscriptions.feed.until_bytes_arrive(bytes), broker.rt.sleep_until(self.terms.deadline));
+        room::unless_needed(self.context, self.draft.memory_permit().map(AsRef::as_ref), changed).await
     }
 
     /// Marks the partitions that the next fetch must read from their shards, because it cannot rely on pushed records
     /// for them. Partitions for which this response had no room are marked first, so that they are read first.
-    fn prepare_next_fetch(&mut self) {
+    fn mark_partitions_to_reread(&mut self) {
         let isolation = self.terms.reader.isolation;
-        let lacked_room =
-            |outcome: &Outcome| outcome.as_ref().is_ok_and(|it| it.records.is_empty() && it.has_more(isolation));
+        let lacked_room = |outcome: &PartitionOutcome| {
+            outcome.as_ref().is_ok_and(|it| it.records.is_empty() && it.has_more(isolation))
+        };
         let outcomes = self.draft.outcomes();
         if !self.context.broker.config.injected.session_drops_unread {
-            outcomes.iter().filter(|(_, it)| lacked_room(it)).for_each(|(slot, _)| self.partitions.make_due(*slot));
+            outcomes
+                .iter()
+                .filter(|(_, it)| lacked_room(it))
+                .for_each(|(slot, _)| self.partitions.mark_for_read(*slot));
         }
         for (slot, outcome) in outcomes.iter().filter(|(_, it)| !lacked_room(it)) {
             match outcome {
-                Ok(fetched) if fetched.is_at_end(isolation) && !fetched.is_loading && !fetched.is_behind => {
-                    self.partitions.on_served(*slot);
+                Ok(fetched) if fetched.is_at_end(isolation) && !fetched.is_loading && !fetched.is_lagging_follower => {
+                    self.partitions.on_served_to_end(*slot);
                 }
-                Ok(_) | Err(_) => self.partitions.make_due(*slot),
+                Ok(_) | Err(_) => self.partitions.mark_for_read(*slot),
             }
         }
     }

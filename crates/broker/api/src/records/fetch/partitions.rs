@@ -16,41 +16,41 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use super::epoch;
-use super::wire::{Offsets, TopicKey};
+use super::wire::{PartitionOffsets, TopicKey};
 
 pub(super) type Slots = SmallVec<[Slot; 4]>;
 
 #[derive(Default)]
-pub(super) struct Partitions {
-    entries: Slab<Entry>,
-    topics: BTreeMap<Rc<TopicKey>, BTreeMap<i32, Slot>>,
+pub(super) struct SessionPartitions {
+    entries: Slab<SessionPartition>,
+    slots_by_topic: BTreeMap<Rc<TopicKey>, BTreeMap<i32, Slot>>,
     /// The partitions whose records must be requested from their shards, in the order in which they will be read.
-    due: Slots,
+    slots_to_read: Slots,
     /// The partitions of the latest request, in its order. A partition that the request repeats is listed once, as in
     /// Kafka.
-    requested: Vec<Slot>,
+    in_latest_request: Vec<Slot>,
     /// The partitions for which the latest response had all records up to the end of the log.
-    served: Slots,
+    served_to_log_end: Slots,
     /// The partitions whose shards must be told to stop pushing records to this session.
-    abandoned: Vec<(ShardId, Slot)>,
+    subscriptions_to_cancel: Vec<(ShardId, Slot)>,
     /// The size by which the session's memory is charged to the budget. It counts the most partitions that the session
     /// has ever had, because removing a partition frees no memory in these tables.
-    size: Size,
+    charged_size: SessionSize,
 }
 
 /// One partition of a fetch session.
-pub(super) struct Entry {
+pub(super) struct SessionPartition {
     pub(super) topic: Rc<TopicKey>,
     pub(super) index: i32,
     pub(super) wanted: PartitionRequest,
     /// The log start offset, last stable offset and high watermark that the client was last sent. If this is `None`,
     /// the next response includes the partition even if nothing has changed.
-    pub(super) last_sent: Option<Offsets>,
+    pub(super) last_sent_offsets: Option<PartitionOffsets>,
     /// The shard from which the partition was last read, and the partition's id in that read. That shard may still be
     /// pushing the partition's records, even if the session now ignores them.
-    home: Option<(ShardId, PartitionId)>,
+    read_location: Option<(ShardId, PartitionId)>,
     state: ReadState,
-    is_requested: bool,
+    is_in_latest_request: bool,
 }
 
 /// What the client's latest request asks of one partition.
@@ -70,24 +70,21 @@ enum ReadState {
     /// The current fetch is reading the partition from its shard. Afterwards the state is `Due` or `Subscribed`.
     InFetch,
     /// The partition's shard pushes the records from `next_offset` on to this session, so no fetch has to ask for them.
-    Subscribed {
-        read_number: u64,
-        next_offset: i64,
-    },
+    Subscribed { read_number: u64, next_offset: i64 },
 }
 
 /// The number of a session's partitions and the bytes for its topics, from which its memory is estimated.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Size {
+pub(super) struct SessionSize {
     partitions: usize,
-    topic_bytes: usize,
+    topic_memory_bytes: usize,
 }
 
-impl Size {
-    pub(super) fn of(topics: &[FetchTopic]) -> Size {
-        Size {
+impl SessionSize {
+    pub(super) fn of(topics: &[FetchTopic]) -> SessionSize {
+        SessionSize {
             partitions: topics.iter().map(|topic| topic.partitions.len()).sum(),
-            topic_bytes: topics.iter().map(|topic| topic_bytes(&topic.topic)).sum(),
+            topic_memory_bytes: topics.iter().map(|topic| topic_memory_bytes(&topic.topic)).sum(),
         }
     }
 
@@ -96,13 +93,13 @@ impl Size {
     }
 
     /// The session's total memory, on the connection's shard and on the shards of its partitions.
-    pub(super) fn bytes(self, shards: usize) -> usize {
+    pub(super) fn memory_bytes(self, shards: usize) -> usize {
         let of_shards = (1 + shards.min(self.partitions)) * limits::SESSION_SHARD_BYTES;
-        of_shards + self.partitions * limits::SESSION_ENTRY_BYTES + self.topic_bytes
+        of_shards + self.partitions * limits::SESSION_ENTRY_BYTES + self.topic_memory_bytes
     }
 }
 
-fn topic_bytes(name: &str) -> usize {
+fn topic_memory_bytes(name: &str) -> usize {
     limits::SESSION_ENTRY_BYTES + name.len()
 }
 
@@ -118,13 +115,13 @@ impl PartitionRequest {
 
     /// Whether the partition's replica must validate this request's leader epochs, although it has validated those of
     /// the `earlier` request.
-    fn needs_check_after(self, earlier: PartitionRequest) -> bool {
+    fn needs_epoch_check_after(self, earlier: PartitionRequest) -> bool {
         self.current_leader_epoch != earlier.current_leader_epoch
             || self.last_fetched_epoch.is_some() && self != earlier
     }
 }
 
-impl Entry {
+impl SessionPartition {
     /// Whether the partition's shard pushes new records to this session, beginning exactly at the client's fetch
     /// offset.
     fn is_subscribed_at_fetch_offset(&self) -> bool {
@@ -132,69 +129,70 @@ impl Entry {
     }
 }
 
-impl Partitions {
+impl SessionPartitions {
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    pub(super) fn size(&self) -> Size {
-        self.size
+    pub(super) fn size(&self) -> SessionSize {
+        self.charged_size
     }
 
-    pub(super) fn requested(&self) -> &[Slot] {
-        &self.requested
+    pub(super) fn in_latest_request(&self) -> &[Slot] {
+        &self.in_latest_request
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = PartitionId> {
-        self.entries.iter().filter_map(|(_, entry)| Some(entry.home?.1))
+        self.entries.iter().filter_map(|(_, entry)| Some(entry.read_location?.1))
     }
 
     /// Adds or updates the partitions of a request.
     pub(super) fn update(&mut self, topics: &[FetchTopic]) {
-        self.requested.drain(..).for_each(|slot| self.entries[slot.0].is_requested = false);
-        self.entries.reserve(Size::of(topics).partitions.saturating_sub(self.entries.len()));
+        self.in_latest_request.drain(..).for_each(|slot| self.entries[slot.0].is_in_latest_request = false);
+        self.entries.reserve(SessionSize::of(topics).partitions.saturating_sub(self.entries.len()));
         topics.iter().filter(|topic| !topic.partitions.is_empty()).for_each(|topic| self.update_topic(topic));
-        for slot in std::mem::take(&mut self.served) {
+        for slot in std::mem::take(&mut self.served_to_log_end) {
             if !self[slot].is_subscribed_at_fetch_offset() {
-                self.make_due(slot);
+                self.mark_for_read(slot);
             }
         }
-        self.size.partitions = self.size.partitions.max(self.entries.len()).max(self.entries.capacity() / 2);
+        self.charged_size.partitions =
+            self.charged_size.partitions.max(self.entries.len()).max(self.entries.capacity() / 2);
     }
 
     fn update_topic(&mut self, topic: &FetchTopic) {
-        let key = match self.topics.get_key_value(&(topic.topic_id, topic.topic.clone())) {
+        let key = match self.slots_by_topic.get_key_value(&(topic.topic_id, topic.topic.clone())) {
             Some((key, _)) => key.clone(),
             None => {
-                self.size.topic_bytes += topic_bytes(&topic.topic);
+                self.charged_size.topic_memory_bytes += topic_memory_bytes(&topic.topic);
                 // Copy the name, so that the session does not keep the request's buffer alive.
                 Rc::new((topic.topic_id, TopicName(StrBytes::from_string(topic.topic.as_str().to_owned()))))
             }
         };
-        let slots = self.topics.entry(key.clone()).or_default();
+        let slots = self.slots_by_topic.entry(key.clone()).or_default();
         for partition in &topic.partitions {
             let wanted = PartitionRequest::of(partition);
             let slot = *slots.entry(partition.partition).or_insert_with(|| {
-                Slot(self.entries.insert(Entry {
+                Slot(self.entries.insert(SessionPartition {
                     topic: key.clone(),
                     index: partition.partition,
                     wanted,
-                    last_sent: None,
-                    home: None,
+                    last_sent_offsets: None,
+                    read_location: None,
                     state: ReadState::InFetch,
-                    is_requested: false,
+                    is_in_latest_request: false,
                 }))
             });
             let entry = &mut self.entries[slot.0];
             let earlier = std::mem::replace(&mut entry.wanted, wanted);
-            if !std::mem::replace(&mut entry.is_requested, true) {
-                self.requested.push(slot);
+            if !std::mem::replace(&mut entry.is_in_latest_request, true) {
+                self.in_latest_request.push(slot);
             }
             if entry.state != ReadState::Due
-                && (!entry.is_subscribed_at_fetch_offset() || wanted.needs_check_after(earlier))
+                && (!entry.is_subscribed_at_fetch_offset() || wanted.needs_epoch_check_after(earlier))
             {
                 entry.state = ReadState::Due;
-                self.due.push(slot);
+                self.slots_to_read.push(slot);
             }
         }
     }
@@ -202,12 +200,13 @@ impl Partitions {
     /// Replaces the session's partitions with those of a full request. They are read in the request's order.
     pub(super) fn replace(&mut self, topics: &[FetchTopic]) {
         self.update(topics);
-        if self.requested.len() < self.entries.len() {
-            let left_out = self.entries.iter().filter(|(_, entry)| !entry.is_requested);
+        if self.in_latest_request.len() < self.entries.len() {
+            let left_out = self.entries.iter().filter(|(_, entry)| !entry.is_in_latest_request);
             Slots::from_iter(left_out.map(|(number, _)| Slot(number))).into_iter().for_each(|slot| self.remove(slot));
         }
-        if self.has_due() {
-            self.due = self.requested.iter().copied().filter(|slot| self[*slot].state == ReadState::Due).collect();
+        if self.has_slots_to_read() {
+            self.slots_to_read =
+                self.in_latest_request.iter().copied().filter(|slot| self[*slot].state == ReadState::Due).collect();
         }
     }
 
@@ -215,61 +214,62 @@ impl Partitions {
         for topic in topics {
             let key = (topic.topic_id, topic.topic.clone());
             for index in &topic.partitions {
-                if let Some(slot) = self.topics.get(&key).and_then(|slots| slots.get(index)) {
+                if let Some(slot) = self.slots_by_topic.get(&key).and_then(|slots| slots.get(index)) {
                     self.remove(*slot);
                 }
             }
         }
-        self.due.retain(|slot| self.entries.contains(slot.0));
-        self.requested.retain(|slot| self.entries.contains(slot.0));
+        self.slots_to_read.retain(|slot| self.entries.contains(slot.0));
+        self.in_latest_request.retain(|slot| self.entries.contains(slot.0));
     }
 
     fn remove(&mut self, slot: Slot) {
-        self.set_home(slot, None);
-        let Entry { topic, index, .. } = self.entries.remove(slot.0);
-        let slots = self.topics.get_mut(&topic).expect("each entry is listed");
+        self.set_read_location(slot, None);
+        let SessionPartition { topic, index, .. } = self.entries.remove(slot.0);
+        let slots = self.slots_by_topic.get_mut(&topic).expect("each entry is listed");
         slots.remove(&index);
         if slots.is_empty() {
-            self.topics.remove(&topic);
-            self.size.topic_bytes -= topic_bytes(&topic.1);
+            self.slots_by_topic.remove(&topic);
+            self.charged_size.topic_memory_bytes -= topic_memory_bytes(&topic.1);
         }
     }
 
     /// Records from which shard, and under which id, the partition is read. If it was read from another shard or id
     /// before, this queues the subscription there for cancellation, and returns true. That happens if a topic that is
     /// fetched by name is deleted and created again.
-    pub(super) fn set_home(&mut self, slot: Slot, home: Option<(ShardId, PartitionId)>) -> bool {
-        let left = std::mem::replace(&mut self[slot].home, home).filter(|earlier| Some(*earlier) != home);
-        self.abandoned.extend(left.map(|(shard, _)| (shard, slot)));
+    pub(super) fn set_read_location(&mut self, slot: Slot, read_location: Option<(ShardId, PartitionId)>) -> bool {
+        let left = std::mem::replace(&mut self[slot].read_location, read_location)
+            .filter(|earlier| Some(*earlier) != read_location);
+        self.subscriptions_to_cancel.extend(left.map(|(shard, _)| (shard, slot)));
         left.is_some()
     }
 
     /// Takes the partitions whose shards must stop pushing records to this session. The caller must tell those shards
     /// before the next read, because that read may use the same slots for other partitions.
-    pub(super) fn take_abandoned(&mut self) -> Vec<(ShardId, Slot)> {
-        std::mem::take(&mut self.abandoned)
+    pub(super) fn take_subscriptions_to_cancel(&mut self) -> Vec<(ShardId, Slot)> {
+        std::mem::take(&mut self.subscriptions_to_cancel)
     }
 
-    pub(super) fn has_due(&self) -> bool {
-        !self.due.is_empty()
+    pub(super) fn has_slots_to_read(&self) -> bool {
+        !self.slots_to_read.is_empty()
     }
 
     /// Marks a partition as one whose records must be requested from its shard. Until that read, the session ignores
     /// any records that the shard pushes for the partition.
-    pub(super) fn make_due(&mut self, slot: Slot) {
+    pub(super) fn mark_for_read(&mut self, slot: Slot) {
         if std::mem::replace(&mut self[slot].state, ReadState::Due) != ReadState::Due {
-            self.due.push(slot);
+            self.slots_to_read.push(slot);
         }
     }
 
-    pub(super) fn make_all_due(&mut self) {
-        let all = self.requested.iter().chain(self.topics.values().flat_map(BTreeMap::values));
-        Slots::from_iter(all.copied()).into_iter().for_each(|slot| self.make_due(slot));
+    pub(super) fn mark_all_for_read(&mut self) {
+        let all = self.in_latest_request.iter().chain(self.slots_by_topic.values().flat_map(BTreeMap::values));
+        Slots::from_iter(all.copied()).into_iter().for_each(|slot| self.mark_for_read(slot));
     }
 
-    pub(super) fn take_due(&mut self) -> Slots {
-        self.due.iter().for_each(|slot| self.entries[slot.0].state = ReadState::InFetch);
-        std::mem::take(&mut self.due)
+    pub(super) fn take_slots_to_read(&mut self) -> Slots {
+        self.slots_to_read.iter().for_each(|slot| self.entries[slot.0].state = ReadState::InFetch);
+        std::mem::take(&mut self.slots_to_read)
     }
 
     pub(super) fn is_subscribed(&self, id: SubscriptionId) -> bool {
@@ -285,21 +285,21 @@ impl Partitions {
 
     /// Records that the response has the partition's records up to the log's end. If the client's next request does not
     /// continue there, the partition is read again.
-    pub(super) fn on_served(&mut self, slot: Slot) {
-        self.served.push(slot);
+    pub(super) fn on_served_to_end(&mut self, slot: Slot) {
+        self.served_to_log_end.push(slot);
     }
 }
 
-impl Index<Slot> for Partitions {
-    type Output = Entry;
+impl Index<Slot> for SessionPartitions {
+    type Output = SessionPartition;
 
-    fn index(&self, slot: Slot) -> &Entry {
+    fn index(&self, slot: Slot) -> &SessionPartition {
         &self.entries[slot.0]
     }
 }
 
-impl IndexMut<Slot> for Partitions {
-    fn index_mut(&mut self, slot: Slot) -> &mut Entry {
+impl IndexMut<Slot> for SessionPartitions {
+    fn index_mut(&mut self, slot: Slot) -> &mut SessionPartition {
         &mut self.entries[slot.0]
     }
 }

@@ -7,8 +7,8 @@ use mesh::message::{ConfirmReads, Core, FetchOutcome, FetchPart, Fetched, ShardF
 use model::{PartitionId, ShardId};
 use smallvec::SmallVec;
 
-use super::draft::Failure;
-use super::gather::Gathering;
+use super::draft::PartitionFailure;
+use super::gather::RecordGatherer;
 use super::partitions::Slots;
 use super::wave::{self, Wanted};
 use super::wire::TopicKey;
@@ -26,11 +26,11 @@ struct ReadTarget {
 
 type ReadTargets = SmallVec<[ReadTarget; 1]>;
 /// The partitions that one call to a shard reads.
-type CallTargets<'a> = SmallVec<[&'a ReadTarget; 4]>;
+type ShardCallTargets<'a> = SmallVec<[&'a ReadTarget; 4]>;
 
-impl Gathering<'_> {
-    pub(super) async fn read_due(&mut self) -> Result<(), Stopping> {
-        while self.partitions.has_due() {
+impl RecordGatherer<'_> {
+    pub(super) async fn read_marked_partitions(&mut self) -> Result<(), Stopping> {
+        while self.partitions.has_slots_to_read() {
             // Boxed, so that a fetch that only waits has a small future.
             Box::pin(self.read_within_memory()).await?;
         }
@@ -39,57 +39,60 @@ impl Gathering<'_> {
 
     async fn read_within_memory(&mut self) -> Result<(), Stopping> {
         let broker = &self.context.broker;
-        let targets = self.take_targets().await?;
+        let targets = self.take_read_targets().await?;
         let wanted = targets.iter().fold(self.draft.bytes(), |sum, it| sum.saturating_add(it.part.bytes_max));
-        self.draft.try_reserve(broker, wanted.min(self.terms.bytes_max));
+        self.draft.try_reserve_memory(broker, wanted.min(self.terms.bytes_max));
         self.read(&targets).await?;
-        if let Some(bytes) = self.missing_memory() {
+        if let Some(bytes) = self.memory_needed_for_reread() {
             self.discard_draft();
             if let Some(grant) = room::await_grant(self.context, self.terms.deadline, bytes).await {
-                self.draft.on_granted(grant);
+                self.draft.on_memory_granted(grant);
             }
-            let targets = self.take_targets().await?;
+            let targets = self.take_read_targets().await?;
             self.read(&targets).await?;
         }
-        self.draft.settle(broker);
+        self.draft.fit_memory_to_records(broker);
         Ok(())
     }
 
     /// If the read must be repeated with more memory, returns the bytes that it needs.
-    fn missing_memory(&self) -> Option<usize> {
+    fn memory_needed_for_reread(&self) -> Option<usize> {
         let withheld = self.draft.all_fetched().find_map(|fetched| fetched.withheld_bytes);
         let lags = || self.draft.all_fetched().any(|fetched| fetched.has_more(self.terms.reader.isolation));
-        let lacks = withheld.is_some() || self.draft.permit().is_none() && lags();
+        let lacks = withheld.is_some() || self.draft.memory_permit().is_none() && lags();
         lacks.then(|| withheld.unwrap_or(0).max(limits::SMALL_AMOUNT_BYTES_MAX))
     }
 
     /// Returns the partitions that must be read from their shards, and adds an entry for each to the unfinished
     /// response. A partition that is unknown or not authorized gets its error there, and is not returned.
-    async fn take_targets(&mut self) -> Result<ReadTargets, Stopping> {
+    async fn take_read_targets(&mut self) -> Result<ReadTargets, Stopping> {
         let broker = &self.context.broker;
-        let due = self.partitions.take_due();
+        let due = self.partitions.take_slots_to_read();
         broker.metrics.fetch_partitions.add(due.len() as u64);
-        self.draft.reserve_partitions(due.len());
+        self.draft.preallocate_outcomes(due.len());
         let mut targets = ReadTargets::with_capacity(due.len());
-        for (slot, found) in due.iter().zip(self.look_up(&due)) {
+        for (slot, found) in due.iter().zip(self.resolve_and_authorize(&due)) {
             match found {
-                Ok(partition) => targets.push(self.target(*slot, partition)),
+                Ok(partition) => targets.push(self.prepare_read_target(*slot, partition)),
                 Err(failure) => self.refuse(*slot, failure),
             }
         }
-        self.subscriptions.cancel(self.partitions.take_abandoned());
-        if self.terms.is_safe && self.proven.is_none() {
+        self.subscriptions.cancel(self.partitions.take_subscriptions_to_cancel());
+        if self.terms.is_safe && self.up_to_date_partitions.is_none() {
             let ids = targets.iter().map(|target| target.part.partition);
             let answers = broker.ask_each(ids.clone().map(|id| (id, id)).collect(), ConfirmReads).await?;
-            self.proven = Some(ids.zip(answers).filter_map(|(id, is_proven)| is_proven.then_some(id)).collect());
+            self.up_to_date_partitions =
+                Some(ids.zip(answers).filter_map(|(id, is_proven)| is_proven.then_some(id)).collect());
         }
-        if let Some(proven) = &self.proven {
-            targets.iter_mut().for_each(|ReadTarget { part, .. }| part.is_in_doubt = !proven.contains(&part.partition));
+        if let Some(up_to_date_partitions) = &self.up_to_date_partitions {
+            targets.iter_mut().for_each(|ReadTarget { part, .. }| {
+                part.is_in_doubt = !up_to_date_partitions.contains(&part.partition)
+            });
         }
         Ok(targets)
     }
 
-    fn look_up(&self, slots: &[Slot]) -> SmallVec<[Result<PartitionId, Failure>; 1]> {
+    fn resolve_and_authorize(&self, slots: &[Slot]) -> SmallVec<[Result<PartitionId, PartitionFailure>; 1]> {
         let image = self.context.broker.shard.cx.view.borrow_image();
         let unknown = match self.context.header.version {
             TOPIC_IDS_SINCE.. => ResponseError::UnknownTopicId,
@@ -106,20 +109,20 @@ impl Gathering<'_> {
                 Ok(PartitionId { topic_id: topic.id, partition })
             })
         });
-        all.map(|found| found.map_err(|error: ResponseError| Failure::Refused(error.code()))).collect()
+        all.map(|found| found.map_err(|error: ResponseError| PartitionFailure::Refused(error.code()))).collect()
     }
 
-    fn target(&mut self, slot: Slot, partition: PartitionId) -> ReadTarget {
+    fn prepare_read_target(&mut self, slot: Slot, partition: PartitionId) -> ReadTarget {
         let shard = self.context.broker.shard_of(partition);
         let wanted = self.partitions[slot].wanted;
-        if self.partitions.set_home(slot, Some((shard, partition))) || self.draft.fetched(slot).is_none() {
-            self.draft.set(slot, Ok(Fetched::unknown(wanted.offset)));
+        if self.partitions.set_read_location(slot, Some((shard, partition))) || self.draft.fetched(slot).is_none() {
+            self.draft.replace_outcome(slot, Ok(Fetched::unknown(wanted.offset)));
         }
         let offset = self.draft.fetched(slot).map_or(wanted.offset, |fetched| fetched.next_offset);
         let part = FetchPart {
             partition,
             offset,
-            bytes_max: self.room_of(slot),
+            bytes_max: self.partition_bytes_left(slot),
             current_leader_epoch: wanted.current_leader_epoch,
             last_fetched_epoch: wanted.last_fetched_epoch.filter(|_| offset == wanted.offset),
             is_in_doubt: false,
@@ -127,17 +130,17 @@ impl Gathering<'_> {
         ReadTarget { slot, shard, part }
     }
 
-    fn refuse(&mut self, slot: Slot, failure: Failure) {
-        self.partitions.set_home(slot, None);
-        self.draft.set(slot, Err(failure));
+    fn refuse(&mut self, slot: Slot, failure: PartitionFailure) {
+        self.partitions.set_read_location(slot, None);
+        self.draft.replace_outcome(slot, Err(failure));
     }
 
     /// Checks the ACLs again before the response is sent, because one may have been deleted since the records were
     /// read.
-    pub(super) fn refuse_revoked(&mut self) {
+    pub(super) fn recheck_acls(&mut self) {
         if self.context.broker.security.watches_requests() && self.subscriptions.are_outdated(&self.terms.reader) {
             let slots = Slots::from_iter(self.draft.outcomes().iter().map(|(slot, _)| *slot));
-            for (slot, found) in slots.iter().zip(self.look_up(&slots)) {
+            for (slot, found) in slots.iter().zip(self.resolve_and_authorize(&slots)) {
                 found.err().into_iter().for_each(|failure| self.refuse(*slot, failure));
             }
         }
@@ -160,8 +163,8 @@ impl Gathering<'_> {
         }
         let mut waiting = &all[..];
         while !waiting.is_empty() {
-            let left = self.room();
-            let first_batch_bytes_max = (self.draft.bytes() == 0).then(|| self.draft.room());
+            let left = self.response_bytes_left();
+            let first_batch_bytes_max = (self.draft.bytes() == 0).then(|| self.draft.reserved_bytes());
             let wave = wave::next(&mut waiting, left, first_batch_bytes_max.is_some());
             self.ask_shards(targets, wave.iter().copied(), first_batch_bytes_max).await?;
             let Some(first) = self.draft.fetched(targets[wave[0].index].slot) else { continue };
@@ -180,11 +183,14 @@ impl Gathering<'_> {
         mut first_batch_bytes_max: Option<usize>,
     ) -> Result<(), Stopping> {
         let RequestContext { broker, session, .. } = self.context;
-        let mut calls = SmallVec::<[(ShardId, CallTargets<'_>, ShardFetch); 1]>::new();
+        let mut calls = SmallVec::<[(ShardId, ShardCallTargets<'_>, ShardFetch); 1]>::new();
         for Wanted { index, bytes_max, unread } in wave {
             let target = &targets[index];
             let place = calls.binary_search_by_key(&target.shard, |(known, ..)| *known).unwrap_or_else(|place| {
-                calls.insert(place, (target.shard, CallTargets::new(), self.terms.call(first_batch_bytes_max.take())));
+                calls.insert(
+                    place,
+                    (target.shard, ShardCallTargets::new(), self.terms.call(first_batch_bytes_max.take())),
+                );
                 place
             });
             let (_, asked, call) = &mut calls[place];
@@ -195,10 +201,10 @@ impl Gathering<'_> {
         }
         let mut local = None;
         let mut replies = SmallVec::<[_; 1]>::new();
-        let together = broker.mesh.together(calls.len());
+        let together = broker.mesh.call_group(calls.len());
         for (shard, asked, mut call) in calls {
             session.affinity.on_call(shard);
-            let subscribe = self.subscriptions.subscribe(shard, asked.iter().map(|target| target.slot).collect());
+            let subscribe = self.subscriptions.build_subscribe(shard, asked.iter().map(|target| target.slot).collect());
             let read_number = call.subscribe.insert(subscribe).read_number;
             if shard == broker.shard.cx.id {
                 local = Some((asked, read_number, call));
@@ -207,24 +213,24 @@ impl Gathering<'_> {
                 replies.push((
                     asked,
                     read_number,
-                    together.call(Core::Shard(shard), call, self.draft.permit().cloned()),
+                    together.call(Core::Shard(shard), call, self.draft.memory_permit().cloned()),
                 ));
             }
         }
         drop(together);
         if let Some((asked, read_number, call)) = local {
-            self.add_all(&asked, read_number, broker.shard.reads.fetch(call).await);
+            self.append_outcomes(&asked, read_number, broker.shard.reads.fetch(call).await);
         }
         for (asked, read_number, reply) in replies {
-            self.add_all(&asked, read_number, reply.await?);
+            self.append_outcomes(&asked, read_number, reply.await?);
         }
         Ok(())
     }
 
-    fn add_all(&mut self, asked: &[&ReadTarget], read_number: u64, outcomes: Vec<FetchOutcome>) {
+    fn append_outcomes(&mut self, asked: &[&ReadTarget], read_number: u64, outcomes: Vec<FetchOutcome>) {
         for (ReadTarget { slot, part, .. }, outcome) in asked.iter().zip(outcomes) {
-            let outcome = outcome.map_err(|error| Failure::Unread(part.partition, error));
-            self.add(SubscriptionId { slot: *slot, read_number }, outcome);
+            let outcome = outcome.map_err(|error| PartitionFailure::Unread(part.partition, error));
+            self.append_outcome(SubscriptionId { slot: *slot, read_number }, outcome);
         }
     }
 }

@@ -6,10 +6,10 @@ use mesh::message::{FetchError, Slot};
 use metadata::image::Image;
 use smallvec::SmallVec;
 
-use super::draft::{Draft, Failure};
-use super::partitions::{Partitions, Slots};
+use super::draft::{PartitionFailure, ResponseDraft};
+use super::partitions::{SessionPartitions, Slots};
 use super::session::FetchSession;
-use super::wire::{self, Entry, Head, Listed, Offsets};
+use super::wire::{self, Head, PartitionContent, PartitionOffsets, ResponsePartition};
 use crate::records::leader_hint::{LeaderHints, redirects};
 use crate::wire::response::EncodedResponse;
 use crate::{Close, RequestContext};
@@ -18,7 +18,11 @@ use crate::{Close, RequestContext};
 const LEADER_HINTS_SINCE: i16 = 16;
 
 /// Counts the response's records in the metrics and in the client's usage, and returns their size in bytes.
-pub(super) fn count_sent(context: &RequestContext, partitions: &Partitions, draft: &Draft) -> usize {
+pub(super) fn count_sent_records(
+    context: &RequestContext,
+    partitions: &SessionPartitions,
+    draft: &ResponseDraft,
+) -> usize {
     let mut records = 0;
     let mut bytes = 0;
     for (slot, outcome) in draft.outcomes() {
@@ -28,31 +32,33 @@ pub(super) fn count_sent(context: &RequestContext, partitions: &Partitions, draf
         fetched.metrics.iter().for_each(|it| it.counters.bytes_out.add_from_any_thread(fetched.records.len() as u64));
     }
     context.broker.metrics.fetched(records, bytes);
-    context.session.account.on_consumed(records, bytes);
+    context.session.usage.count_consumed(records, bytes);
     bytes
 }
 
 pub(super) fn encode(
     context: &RequestContext,
     session: &mut FetchSession,
-    mut draft: Draft,
+    mut draft: ResponseDraft,
 ) -> Result<EncodedResponse, Close> {
     let broker = &context.broker;
-    let permit = draft.take_permit();
+    let permit = draft.take_memory_permit();
     let changed = record_sent_offsets(&mut session.partitions, &draft);
     let partitions = &session.partitions;
     let image = broker.shard.cx.view.borrow_image();
     let mut hints = LeaderHints::new(&image, broker, context.session.listener);
     let list = |slot: &Slot| {
         let known = &partitions[*slot];
-        let entry = match draft.outcome(*slot) {
-            Some(Ok(fetched)) => Entry::Fetched(fetched),
-            Some(Err(failure)) => failed_entry(context, *failure, &image, &mut hints),
-            None => Entry::Unchanged(known.last_sent.expect("a partition is due until the client has its offsets")),
+        let content = match draft.outcome(*slot) {
+            Some(Ok(fetched)) => PartitionContent::Fetched(fetched),
+            Some(Err(failure)) => error_content(context, *failure, &image, &mut hints),
+            None => PartitionContent::Unchanged(
+                known.last_sent_offsets.expect("a partition is due until the client has its offsets"),
+            ),
         };
-        Listed { topic: &known.topic, index: known.index, entry }
+        ResponsePartition { topic: &known.topic, index: known.index, content }
     };
-    let slots = if session.is_named() { &changed[..] } else { partitions.requested() };
+    let slots = if session.is_explicit() { &changed[..] } else { partitions.in_latest_request() };
     let listed = SmallVec::<[_; 4]>::from_iter(slots.iter().map(list));
     let head = Head { pause_ms: context.pause_ms(), session_id: session.id };
     let frame = wire::write(context.header, head, &listed, &hints.of_fetch())?;
@@ -64,26 +70,26 @@ pub(super) fn encode(
 /// Remembers the log start offset, last stable offset and high watermark that this response sends for each partition.
 /// Returns the partitions that an incremental response must include: those with records, changed offsets, an error or a
 /// redirect.
-fn record_sent_offsets(partitions: &mut Partitions, draft: &Draft) -> Slots {
+fn record_sent_offsets(partitions: &mut SessionPartitions, draft: &ResponseDraft) -> Slots {
     let changed = draft.outcomes().iter().filter(|(slot, outcome)| {
         let fetched = outcome.as_ref().ok().filter(|fetched| !fetched.redirects());
-        let before = std::mem::replace(&mut partitions[*slot].last_sent, fetched.map(Offsets::of));
-        fetched.is_none_or(|fetched| !fetched.records.is_empty() || before != Some(Offsets::of(fetched)))
+        let before = std::mem::replace(&mut partitions[*slot].last_sent_offsets, fetched.map(PartitionOffsets::of));
+        fetched.is_none_or(|fetched| !fetched.records.is_empty() || before != Some(PartitionOffsets::of(fetched)))
     });
     changed.map(|(slot, _)| *slot).collect()
 }
 
 /// Builds the response's entry for a partition with an error. It names the current leader if the client asked the wrong
 /// broker, or sent an outdated leader epoch (KIP-951).
-fn failed_entry(
+fn error_content(
     context: &RequestContext,
-    failure: Failure,
+    failure: PartitionFailure,
     image: &Image,
     hints: &mut LeaderHints<'_>,
-) -> Entry<'static> {
+) -> PartitionContent<'static> {
     let code = match failure {
-        Failure::Refused(code) => code,
-        Failure::Unread(_, error) => context.header.code(&error),
+        PartitionFailure::Refused(code) => code,
+        PartitionFailure::Unread(_, error) => context.header.code(&error),
     };
     context.broker.metrics.error(code);
     // Do not name the leader of a deleted topic that is only kept for undeletion. The client would apply that topic's
@@ -91,11 +97,11 @@ fn failed_entry(
     let listed = |id: model::PartitionId| image.listed_topic(id.topic_id)?.partition(id.partition);
     let hint = match failure {
         _ if context.header.version < LEADER_HINTS_SINCE => None,
-        Failure::Unread(id, FetchError::NotLeader) => listed(id).and_then(|it| hints.elsewhere(it)),
+        PartitionFailure::Unread(id, FetchError::NotLeader) => listed(id).and_then(|it| hints.elsewhere(it)),
         // Name the leader even if it is this broker, because the client must learn the newer leader epoch.
-        Failure::Unread(id, FetchError::FencedLeaderEpoch) => listed(id).and_then(|it| hints.anywhere(it)),
-        Failure::Unread(..) | Failure::Refused(_) => None,
+        PartitionFailure::Unread(id, FetchError::FencedLeaderEpoch) => listed(id).and_then(|it| hints.anywhere(it)),
+        PartitionFailure::Unread(..) | PartitionFailure::Refused(_) => None,
     };
     let named = |(leader, epoch)| LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch);
-    Entry::Failed(code, hint.map(named).unwrap_or_default())
+    PartitionContent::Failed(code, hint.map(named).unwrap_or_default())
 }

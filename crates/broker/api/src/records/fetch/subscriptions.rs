@@ -6,87 +6,91 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use mesh::feed::{CREDIT_BYTES_MAX, Feed};
+use mesh::feed::{Feed, PUSH_CREDIT_BYTES_MAX};
 use mesh::message::{Reader, Slot, Subscribe, Subscriber, Unsubscribe};
 use model::{Monotonic, ShardId};
 use smallvec::SmallVec;
 
 use crate::broker::{Broker, SessionKind, SessionMemory};
 
-const CREDIT_BYTES_MIN: usize = 16 << 10;
+const PUSH_CREDIT_BYTES_MIN: usize = 16 << 10;
 /// One consumer may reserve at most the budget's free memory divided by this number for pushed records, so that memory
 /// is left for later consumers.
-const CREDIT_FRACTION: usize = 16;
+const CREDIT_FREE_MEMORY_DIVISOR: usize = 16;
 /// The memory that a consumer has reserved for pushed records is halved if it has not run low for this long.
-const CREDIT_KEPT_FOR: Duration = Duration::from_secs(10);
+const CREDIT_SHRINK_DELAY: Duration = Duration::from_secs(10);
 
 /// A fetch session's subscriptions, through which the shards push new records to it.
-pub(super) struct Subscriptions {
+pub(super) struct PushSubscriptions {
     broker: Rc<Broker>,
     pub(super) feed: Feed,
-    credit: Option<SessionMemory>,
-    credit_kept_until: Monotonic,
-    shards: BTreeSet<ShardId>,
+    push_credit_memory: Option<SessionMemory>,
+    shrink_credit_at: Monotonic,
+    subscribed_shards: BTreeSet<ShardId>,
     last_read_number: u64,
-    /// The consumer's settings and the version of the metadata with which the subscriptions were made.
-    made_for: Option<(Reader, u64)>,
+    /// The consumer's settings and the version of the metadata image with which the subscriptions were made.
+    reader_and_image_version: Option<(Reader, u64)>,
 }
 
-impl Subscriptions {
-    pub(super) fn new(broker: Rc<Broker>) -> Subscriptions {
+impl PushSubscriptions {
+    pub(super) fn new(broker: Rc<Broker>) -> PushSubscriptions {
         let feed = Feed::new(Subscriber(broker.shard.cx.id, broker.fetch_sessions.next_number()));
-        let credit = broker.fetch_sessions.admit(SessionKind::Optional, 0);
-        Subscriptions {
-            credit_kept_until: broker.rt.now(),
+        let push_credit_memory = broker.fetch_sessions.admit(SessionKind::Optional, 0);
+        PushSubscriptions {
+            shrink_credit_at: broker.rt.now(),
             broker,
             feed,
-            credit,
-            shards: BTreeSet::new(),
+            push_credit_memory,
+            subscribed_shards: BTreeSet::new(),
             last_read_number: 0,
-            made_for: None,
+            reader_and_image_version: None,
         }
     }
 
     /// Whether all partitions must be read and subscribed to again, because the consumer's settings or the metadata
     /// have changed. Such a change may affect the consumer's ACLs, its topics or its nearest replica.
     pub(super) fn are_outdated(&self, reader: &Reader) -> bool {
-        self.made_for.as_ref().is_none_or(|(known, version)| known != reader || *version != self.version())
+        self.reader_and_image_version
+            .as_ref()
+            .is_none_or(|(known, version)| known != reader || *version != self.image_version())
     }
 
     /// Records the consumer's settings and the metadata's version for new subscriptions. The caller then reads all
     /// partitions again.
-    pub(super) fn on_renewed(&mut self, reader: &Reader) {
-        self.made_for = Some((reader.clone(), self.version()));
+    pub(super) fn mark_up_to_date(&mut self, reader: &Reader) {
+        self.reader_and_image_version = Some((reader.clone(), self.image_version()));
     }
 
-    fn version(&self) -> u64 {
+    fn image_version(&self) -> u64 {
         self.broker.shard.cx.view.borrow_image().version_without_tiers()
     }
 
     /// Resizes the feed's credit, which is the memory for records that shards push ahead of a fetch. The credit doubles
     /// when it runs low, and halves when it has not run low for a while. Without credit, a fetch must ask the shards
     /// for all new records.
-    pub(super) fn adjust_credit(&mut self) {
-        let Some(memory) = &mut self.credit else { return };
+    pub(super) fn adjust_push_credit(&mut self) {
+        let Some(memory) = &mut self.push_credit_memory else { return };
         let now = self.broker.rt.now();
         let bytes = self.feed.credit_bytes();
-        if self.feed.take_has_lacked_credit() {
-            let doubled = (2 * bytes).clamp(CREDIT_BYTES_MIN, CREDIT_BYTES_MAX);
-            if doubled <= self.broker.fetch_sessions.spare_bytes() / CREDIT_FRACTION && memory.resize(doubled) {
+        if self.feed.take_credit_ran_low() {
+            let doubled = (2 * bytes).clamp(PUSH_CREDIT_BYTES_MIN, PUSH_CREDIT_BYTES_MAX);
+            if doubled <= self.broker.fetch_sessions.free_optional_bytes() / CREDIT_FREE_MEMORY_DIVISOR
+                && memory.resize(doubled)
+            {
                 self.feed.resize_credit(doubled);
             }
-        } else if now >= self.credit_kept_until {
-            self.feed.resize_credit(if bytes > CREDIT_BYTES_MIN { bytes / 2 } else { 0 });
+        } else if now >= self.shrink_credit_at {
+            self.feed.resize_credit(if bytes > PUSH_CREDIT_BYTES_MIN { bytes / 2 } else { 0 });
             memory.resize(self.feed.credit_bytes());
         } else {
             return;
         }
-        self.credit_kept_until = now.after(CREDIT_KEPT_FOR);
+        self.shrink_credit_at = now.after(CREDIT_SHRINK_DELAY);
     }
 
     /// Builds the field of a read request that asks `shard` to push later records of the partitions in `slots`.
-    pub(super) fn subscribe(&mut self, shard: ShardId, slots: SmallVec<[Slot; 2]>) -> Subscribe {
-        self.shards.insert(shard);
+    pub(super) fn build_subscribe(&mut self, shard: ShardId, slots: SmallVec<[Slot; 2]>) -> Subscribe {
+        self.subscribed_shards.insert(shard);
         self.last_read_number += 1;
         Subscribe { feed: self.feed.sender().clone(), read_number: self.last_read_number, slots }
     }
@@ -106,9 +110,9 @@ impl Subscriptions {
     }
 }
 
-impl Drop for Subscriptions {
+impl Drop for PushSubscriptions {
     fn drop(&mut self) {
         self.feed.close();
-        self.shards.iter().for_each(|shard| self.unsubscribe(*shard, None));
+        self.subscribed_shards.iter().for_each(|shard| self.unsubscribe(*shard, None));
     }
 }

@@ -25,47 +25,49 @@ pub(super) struct Head {
 pub(super) type TopicKey = (Uuid, TopicName);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Offsets {
+pub(super) struct PartitionOffsets {
     log_start_offset: i64,
     last_stable_offset: i64,
     high_watermark: i64,
 }
 
-impl Offsets {
-    pub(super) fn of(fetched: &Fetched) -> Offsets {
+impl PartitionOffsets {
+    pub(super) fn of(fetched: &Fetched) -> PartitionOffsets {
         let Fetched { log_start_offset, last_stable_offset, high_watermark, .. } = *fetched;
-        Offsets { log_start_offset, last_stable_offset, high_watermark }
+        PartitionOffsets { log_start_offset, last_stable_offset, high_watermark }
     }
 
-    fn without_records(self) -> Fetched {
-        let Offsets { log_start_offset, last_stable_offset, high_watermark } = self;
+    fn into_empty_fetched(self) -> Fetched {
+        let PartitionOffsets { log_start_offset, last_stable_offset, high_watermark } = self;
         Fetched { log_start_offset, last_stable_offset, high_watermark, ..Fetched::unknown(-1) }
     }
 }
 
 /// One partition of a fetch response, ready to be encoded.
-pub(super) struct Listed<'a> {
+pub(super) struct ResponsePartition<'a> {
     /// The partition's topic. Consecutive entries that point to the same key are written under one topic.
     pub(super) topic: &'a TopicKey,
     pub(super) index: i32,
-    pub(super) entry: Entry<'a>,
+    pub(super) content: PartitionContent<'a>,
 }
 
 /// What the response says of a partition.
-pub(super) enum Entry<'a> {
+pub(super) enum PartitionContent<'a> {
     Fetched(&'a Fetched),
-    Unchanged(Offsets),
+    Unchanged(PartitionOffsets),
     Failed(Code, LeaderIdAndEpoch),
 }
 
 pub(super) fn write(
     header: Header,
     head: Head,
-    listed: &[Listed<'_>],
+    listed: &[ResponsePartition<'_>],
     endpoints: &[NodeEndpoint],
 ) -> Result<Frame, Close> {
     let topics = || listed.chunk_by(|one, next| std::ptr::eq(one.topic, next.topic));
-    let pieces = listed.iter().flat_map(|it| if let Entry::Fetched(it) = it.entry { it.records.pieces() } else { &[] });
+    let pieces = listed
+        .iter()
+        .flat_map(|it| if let PartitionContent::Fetched(it) = it.content { it.records.pieces() } else { &[] });
     let copied = pieces.map(Bytes::len).filter(|bytes| *bytes < LARGE_FIELD_BYTES_MIN);
     let bytes: usize = copied.chain(topics().map(|of_topic| of_topic[0].topic.1.len() + FIELDS_BYTES)).sum();
     let mut writer = FrameWriter::new(header, bytes + FIELDS_BYTES * listed.len().max(1));
@@ -79,11 +81,17 @@ pub(super) fn write(
         let (id, name) = of_topic[0].topic;
         writer.topic(name, *id);
         writer.length(of_topic.len());
-        for Listed { index, entry, .. } in of_topic {
-            match entry {
-                Entry::Fetched(fetched) if fetched.diverging.is_none() => write_records(&mut writer, *index, fetched),
-                Entry::Unchanged(offsets) => write_records(&mut writer, *index, &offsets.without_records()),
-                Entry::Fetched(_) | Entry::Failed(..) => writer.encode(&to_partition_data(*index, entry))?,
+        for ResponsePartition { index, content, .. } in of_topic {
+            match content {
+                PartitionContent::Fetched(fetched) if fetched.diverging.is_none() => {
+                    write_records(&mut writer, *index, fetched)
+                }
+                PartitionContent::Unchanged(offsets) => {
+                    write_records(&mut writer, *index, &offsets.into_empty_fetched())
+                }
+                PartitionContent::Fetched(_) | PartitionContent::Failed(..) => {
+                    writer.encode(&to_partition_data(*index, content))?
+                }
             }
         }
         writer.end_struct();
@@ -114,11 +122,11 @@ fn write_records(writer: &mut FrameWriter, index: i32, fetched: &Fetched) {
     writer.end_struct();
 }
 
-fn to_partition_data(index: i32, entry: &Entry<'_>) -> PartitionData {
-    let (fetched, code, leader) = match entry {
-        Entry::Fetched(fetched) => (*fetched, error::NONE, None),
-        Entry::Unchanged(offsets) => (&offsets.without_records(), error::NONE, None),
-        Entry::Failed(code, leader) => (&Fetched::unknown(-1), *code, Some(leader)),
+fn to_partition_data(index: i32, content: &PartitionContent<'_>) -> PartitionData {
+    let (fetched, code, leader) = match content {
+        PartitionContent::Fetched(fetched) => (*fetched, error::NONE, None),
+        PartitionContent::Unchanged(offsets) => (&offsets.into_empty_fetched(), error::NONE, None),
+        PartitionContent::Failed(code, leader) => (&Fetched::unknown(-1), *code, Some(leader)),
     };
     let aborted = fetched.aborted.iter().map(|aborted| {
         AbortedTransaction::default()
@@ -169,11 +177,11 @@ mod tests {
                 ..Fetched::unknown(0)
             };
             let empty = Fetched { preferred_replica: (version >= 11).then_some(BrokerId(2)), ..Fetched::unknown(0) };
-            let entry = |kind: i32| match kind {
-                0 => Entry::Unchanged(Offsets::of(&full)),
-                1 => Entry::Fetched(&full),
-                2 => Entry::Fetched(&empty),
-                _ => Entry::Failed(6, LeaderIdAndEpoch::default()),
+            let content = |kind: i32| match kind {
+                0 => PartitionContent::Unchanged(PartitionOffsets::of(&full)),
+                1 => PartitionContent::Fetched(&full),
+                2 => PartitionContent::Fetched(&empty),
+                _ => PartitionContent::Failed(6, LeaderIdAndEpoch::default()),
             };
             let endpoints = vec![NodeEndpoint::default().with_port(9); if version >= 16 { leaders } else { 0 }];
             let head = Head { pause_ms: 3, session_id: if version >= 7 { 8 } else { 0 } };
@@ -182,8 +190,9 @@ mod tests {
             let topics = Vec::from_iter(kinds.iter().map(|(name, kinds)| (key(name), kinds)));
             let mut listed = Vec::new();
             for (topic, kinds) in topics.iter().filter(|(_, kinds)| !kinds.is_empty()) {
-                listed.extend(kinds.iter().map(|kind| Listed { topic, index: *kind, entry: entry(*kind) }));
-                let partitions = kinds.iter().map(|kind| to_partition_data(*kind, &entry(*kind))).collect();
+                let list = |kind: &i32| ResponsePartition { topic, index: *kind, content: content(*kind) };
+                listed.extend(kinds.iter().map(list));
+                let partitions = kinds.iter().map(|kind| to_partition_data(*kind, &content(*kind))).collect();
                 let named = FetchableTopicResponse::default().with_topic(topic.1.clone()).with_topic_id(topic.0);
                 expected.responses.push(named.with_partitions(partitions));
             }

@@ -119,7 +119,9 @@ impl Check<'_> {
         }
         let batches = data.records.clone().unwrap_or_default();
         let accepts_own_ids = self.context.broker.config.injected.accept_own_producer_ids;
-        let (mut position, mut left, mut count) = (0, span.clone(), 0);
+        let mut position = 0;
+        let mut left = span.clone();
+        let mut count = 0;
         while position < batches.len() {
             if count == IMPORT_BATCHES_MAX {
                 return Err(invalid(format!("an import has at most {IMPORT_BATCHES_MAX} batches")));
@@ -129,7 +131,7 @@ impl Check<'_> {
                 let refusal = Refusal::of(error);
                 Refusal { message: format!("at byte {position} of the span {span:?}: {}", refusal.message), ..refusal }
             })?;
-            self.context.session.account.on_produced(&header);
+            self.context.session.usage.count_produced(&header);
             position += header.batch_bytes;
             left.start = header.end_offset();
             count += 1;
@@ -138,7 +140,8 @@ impl Check<'_> {
             let why = "the request has too many batches or offsets: send this partition again";
             return Err(Refusal::new(ResponseError::ThrottlingQuotaExceeded, why));
         }
-        (self.batches, self.offsets) = (self.batches + count, self.offsets + offsets);
+        self.batches += count;
+        self.offsets += offsets;
         Ok(ImportPart { partition, span, batches })
     }
 }

@@ -118,7 +118,8 @@ impl Acquisition {
         let mut deadline = terms.deadline;
         while !self.shards.is_empty() || !self.refused.is_empty() {
             if terms.bytes_min > 1 && self.refused.is_empty() {
-                Box::pin(self.await_bytes(context, session, terms.bytes_min.min(terms.bytes_max), deadline)).await?;
+                Box::pin(self.await_min_bytes(context, session, terms.bytes_min.min(terms.bytes_max), deadline))
+                    .await?;
             }
             let lacked_bytes = session.withheld_bytes.take();
             let granted = match lacked_bytes {
@@ -151,7 +152,7 @@ impl Acquisition {
 
     /// Waits until the partitions together have `bytes_min` available, or one has an error. It locks no records
     /// meanwhile: the locks would run out, and would keep the records from consumers that want them at once.
-    async fn await_bytes(
+    async fn await_min_bytes(
         &mut self,
         context: &RequestContext,
         session: &mut Session,
@@ -162,7 +163,7 @@ impl Acquisition {
         let measuring = async {
             let mut backoff = MIN_BYTES_BACKOFF;
             while broker.rt.now() < deadline {
-                match self.measure(broker, session).await? {
+                match self.acquirable_bytes(broker, session).await? {
                     Some(0) if self.wait(context, session, deadline).await => {}
                     Some(bytes) if (1..bytes_min).contains(&bytes) => {
                         broker.rt.sleep_until(deadline.min(broker.rt.now().after(backoff.pause()))).await;
@@ -175,7 +176,7 @@ impl Acquisition {
         room::unless_needed(context, None, measuring).await.unwrap_or(Ok(()))
     }
 
-    async fn measure(&self, broker: &Broker, session: &mut Session) -> Result<Option<usize>, Stopping> {
+    async fn acquirable_bytes(&self, broker: &Broker, session: &mut Session) -> Result<Option<usize>, Stopping> {
         let calls = self.shards.iter().map(|(shard, parts)| {
             let partitions = parts.iter().map(|(_, id)| *id).collect();
             broker.ask(*shard, MeasureShares { session: session.id_for(*shard), partitions })
@@ -191,7 +192,8 @@ impl Acquisition {
         granted: Option<Grant>,
     ) -> Result<(), Stopping> {
         let room = granted.as_ref().map_or(limits::FREE_RESPONSE_BYTES, |(bytes, _)| *bytes);
-        let (held, bytes_max) = (granted.map(|(_, permit)| Rc::new(permit)), room.min(terms.bytes_max).max(1));
+        let held = granted.map(|(_, permit)| Rc::new(permit));
+        let bytes_max = room.min(terms.bytes_max).max(1);
         for (shard, parts) in &mut self.shards {
             let is_full = self.records >= terms.records_max || self.bytes >= bytes_max;
             if is_full || self.acquired.iter().any(|(_, it)| it.is_alone) || session.withheld_bytes.is_some() {
@@ -209,7 +211,7 @@ impl Acquisition {
                 broker.metrics.cross_shard_call();
             }
             // The read goes on if the client leaves, so its memory must stay charged.
-            let reply = broker.mesh.together(1).call(Core::Shard(*shard), call, held.clone());
+            let reply = broker.mesh.call_group(1).call(Core::Shard(*shard), call, held.clone());
             let mut outcomes = reply.await?.into_iter();
             parts.retain(|&(key, _)| {
                 let outcome = outcomes.next().expect("each partition has an outcome");
@@ -233,7 +235,7 @@ impl Acquisition {
         }
         self.shards.retain(|(_, parts)| !parts.is_empty());
         self.held = held.and_then(Rc::into_inner);
-        let is_charged = room::settle(broker, self.held.as_mut(), held_bytes(&self.acquired), || {
+        let is_charged = room::resize_permit(broker, self.held.as_mut(), held_bytes(&self.acquired), || {
             self.acquired.iter_mut().for_each(|(_, acquired)| acquired.records.shrink_to_fit());
             held_bytes(&self.acquired)
         });

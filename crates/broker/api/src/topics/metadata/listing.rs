@@ -18,16 +18,16 @@ use crate::{Close, EncodedResponse, Header, RequestContext};
 
 /// The most bytes that follow a topic's partitions in the response: its authorized operations, and the number of its
 /// tagged fields.
-const TOPIC_END_BYTES: usize = 5;
+const TOPIC_TRAILER_BYTES_MAX: usize = 5;
 
 /// A Metadata response whose topics are already encoded.
-pub(crate) struct Listing {
+pub(crate) struct PartlyEncodedResponse {
     /// All fields of the response except for the topics.
-    pub(crate) cluster: MetadataResponse,
+    pub(crate) without_topics: MetadataResponse,
     /// The topics of the response. Authorization may still remove topics from this list, and reduce their
     /// `authorized_operations`.
     pub(crate) topics: Vec<ListedTopic>,
-    encoded: FrameWriter,
+    encoded_topics: FrameWriter,
 }
 
 pub(crate) struct ListedTopic {
@@ -35,19 +35,19 @@ pub(crate) struct ListedTopic {
     pub(crate) authorized_operations: i32,
     /// The errors of the topic and of its partitions.
     pub(crate) errors: Vec<Code>,
-    /// The range of `Listing::encoded` that holds this topic's fields, up to its last partition.
+    /// The range of `PartlyEncodedResponse::encoded_topics` that holds this topic's fields, up to its last partition.
     encoded_range: Range<usize>,
 }
 
-impl Listing {
+impl PartlyEncodedResponse {
     /// Begins a response without topics. `bytes` is the expected size of the encoded topics.
-    pub(super) fn new(header: Header, cluster: MetadataResponse, bytes: usize) -> Listing {
-        Listing { cluster, topics: Vec::new(), encoded: FrameWriter::new(header, bytes) }
+    pub(super) fn new(header: Header, without_topics: MetadataResponse, bytes: usize) -> PartlyEncodedResponse {
+        PartlyEncodedResponse { without_topics, topics: Vec::new(), encoded_topics: FrameWriter::new(header, bytes) }
     }
 
     /// Adds a topic without its partitions. The caller adds that many `partitions` next.
     pub(crate) fn add_topic(&mut self, topic: MetadataResponseTopic, partitions: usize) {
-        let writer = &mut self.encoded;
+        let writer = &mut self.encoded_topics;
         let start = writer.out.len();
         writer.out.put_i16(topic.error_code);
         writer.text(topic.name.as_deref().map(|text| text.as_bytes()));
@@ -67,9 +67,9 @@ impl Listing {
     }
 
     pub(super) fn add_partition(&mut self, partition: &MetadataResponsePartition) -> Result<(), Close> {
-        self.encoded.encode(partition)?;
+        self.encoded_topics.encode(partition)?;
         let topic = self.topics.last_mut().expect("a partition follows its topic");
-        topic.encoded_range.end = self.encoded.out.len();
+        topic.encoded_range.end = self.encoded_topics.out.len();
         if partition.error_code != NONE {
             topic.errors.push(partition.error_code);
         }
@@ -77,7 +77,7 @@ impl Listing {
     }
 
     fn write(&self, writer: &mut FrameWriter) -> Result<(), Close> {
-        let cluster = &self.cluster;
+        let cluster = &self.without_topics;
         if writer.version >= 3 {
             writer.out.put_i32(cluster.throttle_time_ms);
         }
@@ -91,7 +91,7 @@ impl Listing {
         }
         writer.length(self.topics.len());
         for topic in &self.topics {
-            writer.out.put_slice(&self.encoded.out[topic.encoded_range.clone()]);
+            writer.out.put_slice(&self.encoded_topics.out[topic.encoded_range.clone()]);
             if writer.version >= 8 {
                 writer.out.put_i32(topic.authorized_operations);
             }
@@ -108,15 +108,16 @@ impl Listing {
     }
 }
 
-impl Response for Listing {
-    fn name_pause(&mut self, context: &RequestContext) {
-        self.cluster.name_pause(context);
+impl Response for PartlyEncodedResponse {
+    fn fill_in_throttle_time(&mut self, context: &RequestContext) {
+        self.without_topics.fill_in_throttle_time(context);
     }
 
     fn bytes_to_encode(&self, header: Header) -> Option<usize> {
-        let topic_bytes: usize = self.topics.iter().map(|topic| topic.encoded_range.len() + TOPIC_END_BYTES).sum();
-        // Add room for the count of topics, whose varint may be longer than that of the empty list in `cluster`.
-        Some(self.cluster.compute_size(header.version).ok()? + size_of::<i32>() + topic_bytes)
+        let topic_bytes: usize =
+            self.topics.iter().map(|topic| topic.encoded_range.len() + TOPIC_TRAILER_BYTES_MAX).sum();
+        // Add room for the count of topics, whose varint may be longer than that of the empty list in `without_topics`.
+        Some(self.without_topics.compute_size(header.version).ok()? + size_of::<i32>() + topic_bytes)
     }
 
     fn into_encoded(self, broker: &Broker, header: Header) -> Result<EncodedResponse, Close> {
@@ -144,7 +145,7 @@ mod tests {
                 .with_brokers(vec![Default::default(); 2])
                 .with_cluster_id(Some("cluster".into()))
                 .with_controller_id(4.into());
-            let mut listing = Listing::new(header, expected.clone(), 0);
+            let mut listing = PartlyEncodedResponse::new(header, expected.clone(), 0);
             for (name, count) in [(Some("wide"), 200), (Some("hidden"), 2), (None, 0), (Some("narrow"), 1)] {
                 let mut topic = MetadataResponseTopic::default()
                     .with_error_code(count as Code)

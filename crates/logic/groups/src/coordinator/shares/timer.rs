@@ -67,7 +67,7 @@ impl Groups {
         for _ in 0..limits::GROUPS_PER_TIMER {
             let Some(group_id) = self.shares.deadlines.due(now_ms) else { break };
             let Entry { group, armed_at } = &mut **self.shares.entries.get_mut(&group_id).expect("it has a deadline");
-            let member_ids = group.expired(now_ms, &self.settings);
+            let member_ids = group.expired_members(now_ms, &self.settings);
             let mut records = group.remove(&member_ids);
             records.extend(group.delete_topics(|id| self.topics.find(id.into()).is_none()));
             let growths = group.growths(&self.settings, &*self.topics);
@@ -79,7 +79,11 @@ impl Groups {
                 room = left;
             }
             let retry_at = if is_done { u64::MAX } else { now_ms.saturating_add_signed(limits::RETRY_MS) };
-            self.shares.deadlines.set(&group_id, armed_at, group.next_expiry(now_ms, &self.settings).min(retry_at));
+            self.shares.deadlines.set(
+                &group_id,
+                armed_at,
+                group.next_session_expiry_ms(now_ms, &self.settings).min(retry_at),
+            );
             self.write_removal(Removal { group_id, missed: Missed::Heartbeat, member_ids }, records, effects);
         }
     }

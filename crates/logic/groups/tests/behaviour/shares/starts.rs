@@ -1,14 +1,14 @@
 //! Tests that a share group which begins at the end of a log is assigned a partition only once its start offset is
 //! stored.
 
-use groups::{ShareBeat, ShareHeartbeat};
+use groups::{ShareHeartbeat, ShareHeartbeatOutcome};
 use model::LeaderEpoch;
 use model::share::{FirstOffset, Progress, ProgressError, ShareConfig, Start};
 
 use super::{CONFIG, assigned, contents, heartbeat, partition, with_topic};
 use crate::broker::Broker;
 
-fn join(broker: &mut Broker, starts: impl IntoIterator<Item = (i32, Start)>) -> ShareBeat {
+fn join(broker: &mut Broker, starts: impl IntoIterator<Item = (i32, Start)>) -> ShareHeartbeatOutcome {
     let starts = starts.into_iter().map(|(index, start)| (partition(index), start)).collect();
     let request = ShareHeartbeat { starts, ..heartbeat("a", 0) };
     let config = ShareConfig { first_offset: FirstOffset::Latest, ..CONFIG };
@@ -24,7 +24,7 @@ fn at(offset: i64) -> Start {
 #[test]
 fn each_partition_waits_for_its_own_leader_and_keeps_its_first_start() {
     let broker = &mut with_topic(3);
-    assert_eq!(join(broker, []).withheld, [0, 1, 2].map(partition));
+    assert_eq!(join(broker, []).awaiting_start_offsets, [0, 1, 2].map(partition));
     let beat = join(broker, [(0, at(7)), (1, Start::Deferred)]).beat;
     assert_eq!((assigned(&beat), beat.heartbeat_interval_ms), (vec![0, 1], 200));
     broker.fail_over();
@@ -42,7 +42,7 @@ fn starts_that_exceed_a_batch_are_stored_over_several_heartbeats() {
     for is_complete in [false, true] {
         broker.advance_to(broker.now_ms + 200);
         let answer = join(broker, (0..4_000).map(|index| (index, at(5))));
-        assert_eq!(answer.withheld.is_empty(), is_complete);
+        assert_eq!(answer.awaiting_start_offsets.is_empty(), is_complete);
         assert_eq!(assigned(&answer.beat).len(), broker.starts().into_iter().filter(|start| *start == 5).count());
     }
 }

@@ -9,33 +9,35 @@ use std::cmp::Reverse;
 
 use model::{BrokerId, TopicId};
 
-use crate::image::{Broker, CountsByBroker};
+use crate::image::{Broker, PartitionCountsByBroker};
 
 pub(super) struct Ring<'a> {
     /// Those that take turns come first.
     brokers: Vec<&'a Broker>,
     turns: usize,
     start: usize,
-    totals: &'a CountsByBroker,
+    cluster_counts: &'a PartitionCountsByBroker,
 }
 
 impl<'a> Ring<'a> {
     /// There must be a broker. `of_topic` counts the partitions that the topic has already.
     pub(super) fn new(
         brokers: impl Iterator<Item = &'a Broker>,
-        totals: &'a CountsByBroker,
+        cluster_counts: &'a PartitionCountsByBroker,
         topic_id: TopicId,
-        of_topic: &CountsByBroker,
+        of_topic: &PartitionCountsByBroker,
     ) -> Ring<'a> {
         let (live, away): (Vec<_>, Vec<_>) = brokers.partition(|broker| broker.is_live());
         let turns = if live.is_empty() { away.len() } else { live.len() };
         let (mut brokers, (high, low)) = ([live, away].concat(), topic_id.0.as_u64_pair());
-        let (leaders, start) = (&mut brokers[..turns], usize::try_from((high ^ low) % turns as u64).unwrap_or(0));
+        let leaders = &mut brokers[..turns];
+        let start = usize::try_from((high ^ low) % turns as u64).unwrap_or(0);
         leaders.rotate_left(start);
-        leaders
-            .sort_by_cached_key(|it| (of_topic.of(it.id).leaders, totals.of(it.id).leaders, totals.of(it.id).replicas));
+        leaders.sort_by_cached_key(|it| {
+            (of_topic.of(it.id).leaders, cluster_counts.of(it.id).leaders, cluster_counts.of(it.id).replicas)
+        });
         leaders.rotate_right(start);
-        Ring { brokers, turns, start, totals }
+        Ring { brokers, turns, start, cluster_counts }
     }
 
     /// How many brokers take turns: the live ones, or all if none is live.
@@ -53,7 +55,7 @@ impl<'a> Ring<'a> {
     /// Moves followers as the balancer would, while that still copies nothing. Each move goes to a strictly lower rank,
     /// so the loop ends.
     fn even_out(&self, chosen: &mut [Vec<usize>]) {
-        let mut totals = Vec::from_iter(self.brokers.iter().map(|broker| self.totals.of(broker.id)));
+        let mut totals = Vec::from_iter(self.brokers.iter().map(|broker| self.cluster_counts.of(broker.id)));
         let mut added = vec![0_usize; totals.len()];
         chosen.iter().for_each(|slots| totals[slots[0]].leaders += 1);
         chosen.iter().flatten().for_each(|slot| added[*slot] += 1);

@@ -77,7 +77,10 @@ impl super::Stage for Stage {
             "passes" => {
                 let leader_epoch = LeaderEpoch(input.number(0) as i32);
                 let partition_epoch = PartitionEpoch(input.number(1) as i32);
-                format!("{}\n", self.leader.as_ref().unwrap().passes_high_watermark_to(leader_epoch, partition_epoch))
+                format!(
+                    "{}\n",
+                    self.leader.as_ref().unwrap().carries_high_watermark_over(leader_epoch, partition_epoch)
+                )
             }
             "isr" => {
                 self.isr = brokers(input.word(0));
@@ -105,7 +108,8 @@ impl super::Stage for Stage {
             }
             "time" => {
                 self.now = input.number(0);
-                let (leader, now) = (self.leader.as_mut().unwrap(), ms(self.now));
+                let leader = self.leader.as_mut().unwrap();
+                let now = ms(self.now);
                 match input.value("patience") {
                     None => leader.on_tick(now, &mut fx),
                     Some(patience) => {
