@@ -69,7 +69,8 @@ pub(super) async fn serve<R: Authorize>(
     body: Bytes,
     handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer,
 ) -> Result<R::Answer, Close> {
-    // A large produce request needs no pause after decoding: its bytes are mostly records, which are not decoded.
+    // Yield to other tasks after decoding a large request. A produce request is exempt, because it is quick to decode:
+    // its bytes are mostly records, which stay encoded.
     let is_large = body.len() > limits::SMALL_AMOUNT_BYTES_MAX && context.header.key != ApiKey::Produce;
     let request = R::decode(body, context.header)?;
     if is_large {
@@ -250,7 +251,7 @@ impl<'a> Access<'a> {
 
     /// Whether the client may create the topic `name`. The Metadata handler checks this again before it creates a
     /// topic, because the topic may have been deleted since the request was authorized.
-    pub(super) fn may_create(self, name: &str) -> bool {
+    pub(super) fn may_create_topic(self, name: &str) -> bool {
         [THE_CLUSTER, topic(name)].into_iter().any(|resource| self.sees(Operation::Create, resource))
     }
 

@@ -47,10 +47,10 @@ fn pause_max(key: i16) -> Duration {
 pub(crate) struct Throttle {
     known: RefCell<Option<Box<Known>>>,
     paused_until: Cell<Option<Monotonic>>,
-    /// How long quotas have paused this connection, up to `counted_until`. A pause counts whether the broker enforces
-    /// it or the client waits by itself.
+    /// How long quotas have paused this connection, up to `pauses_counted_until`. A pause counts whether the broker
+    /// enforces it or the client waits by itself.
     paused_time: Cell<Duration>,
-    counted_until: Cell<Option<Monotonic>>,
+    pauses_counted_until: Cell<Option<Monotonic>>,
     /// The end of the pause that the last fetch has earned.
     fetch_turn: Cell<Option<Monotonic>>,
     /// A produce request has passed the quotas.
@@ -139,9 +139,9 @@ impl Throttle {
     }
 
     fn set_pause(&self, until: Option<Monotonic>, now: Monotonic) {
-        let counted_until = self.counted_until.replace(Some(now)).unwrap_or(now);
+        let pauses_counted_until = self.pauses_counted_until.replace(Some(now)).unwrap_or(now);
         if let Some(former_end) = self.paused_until.replace(until) {
-            self.paused_time.update(|time| time + former_end.min(now).since(counted_until));
+            self.paused_time.update(|time| time + former_end.min(now).since(pauses_counted_until));
         }
     }
 
@@ -153,9 +153,8 @@ impl Throttle {
 }
 
 impl Arrival<'_> {
-    /// Whether the request must wait for the earlier ones. A client could otherwise queue many requests before the
-    /// first
-    /// one is charged.
+    /// Whether the request must wait for the connection's earlier requests, because a quota is charged for it only
+    /// after it has run. A client could otherwise queue many requests before the quota is charged for the first one.
     pub(crate) fn goes_alone(&self) -> bool {
         !self.is_produce() && self.charged_afterwards().next().is_some()
     }

@@ -42,7 +42,7 @@ impl Signs {
     /// Whether the metadata will soon forget the raft term that one of the signs of life is named after. The sign must
     /// be replaced before then, or this cluster would mistake its own sign for a clone's.
     pub fn is_any_nearly_forgotten(&self, image: &Image) -> bool {
-        self.change_ids.iter().any(|change_id| image.history().is_fading(*change_id))
+        self.change_ids.iter().any(|change_id| image.history().is_aging_out(*change_id))
     }
 
     pub(crate) fn key(&self, (term, index): (u32, u64)) -> String {

@@ -8,34 +8,32 @@ use std::sync::Arc;
 
 use crate::{ConsumerBeat, Error, Now, Refusal, limits};
 
-/// The member epoch with which a member joins.
-pub(crate) const JOINS: i32 = 0;
-/// The member epoch with which a member leaves.
-pub(crate) const LEAVES: i32 = -1;
+pub(crate) const JOIN_EPOCH: i32 = 0;
+pub(crate) const LEAVE_EPOCH: i32 = -1;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Session {
     /// When the member last sent a heartbeat. `None` for a member that was only replayed from the log, because a replay
     /// has no clock.
-    renewed_at: Option<u64>,
+    last_heartbeat_ms: Option<u64>,
 }
 
 impl Session {
     pub(crate) fn has_begun(self) -> bool {
-        self.renewed_at.is_some()
+        self.last_heartbeat_ms.is_some()
     }
 
     pub(crate) fn renew(&mut self, now: Now) {
-        self.renewed_at = Some(now.monotonic_ms);
+        self.last_heartbeat_ms = Some(now.monotonic_ms);
     }
 
-    pub(crate) fn ends_at(self, timeout_ms: i32) -> Option<u64> {
-        self.renewed_at.map(|at| at.saturating_add_signed(timeout_ms.max(0).into()))
+    pub(crate) fn expires_at_ms(self, timeout_ms: i32) -> Option<u64> {
+        self.last_heartbeat_ms.map(|at| at.saturating_add_signed(timeout_ms.max(0).into()))
     }
 }
 
-/// A group's session timeout, from the config that came with its last heartbeat. It applies to the running sessions of
-/// all members, because a dead member sends no heartbeat that could update its own.
+/// A group's session timeout, which each heartbeat updates from the group's config. It is kept for the group and not
+/// for each member, so that a change also applies to a dead member, which sends no more heartbeats.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SessionTimeout(Option<i32>);
 
@@ -45,14 +43,15 @@ impl SessionTimeout {
         self.0.replace(timeout_ms) != Some(timeout_ms)
     }
 
-    /// Returns the timeout. Until the group's first heartbeat that is `longest_ms`, the most that its config could set.
-    pub(crate) fn ms(self, longest_ms: i32) -> i32 {
+    /// Returns the timeout, or `longest_ms` if no heartbeat has set one yet. The caller passes the longest timeout that
+    /// the group's config could have.
+    pub(crate) fn ms_or(self, longest_ms: i32) -> i32 {
         self.0.unwrap_or(longest_ms)
     }
 }
 
 /// The most members that a group may have, given the broker's `setting` for the maximum size.
-pub(crate) fn size_max(setting: i32) -> usize {
+pub(crate) fn members_max(setting: i32) -> usize {
     usize::try_from(setting).unwrap_or(0).min(limits::MEMBERS)
 }
 
@@ -69,6 +68,6 @@ pub(crate) fn refuse_first_fault(checks: &[HeartbeatCheck]) -> Result<(), Refusa
 }
 
 /// The response to a member that leaves.
-pub(crate) fn left(member_id: Arc<str>, member_epoch: i32) -> ConsumerBeat {
+pub(crate) fn leave_response(member_id: Arc<str>, member_epoch: i32) -> ConsumerBeat {
     ConsumerBeat { member_id, member_epoch, heartbeat_interval_ms: 0, assignment: None }
 }

@@ -48,9 +48,10 @@ pub(super) enum CloseCause {
 impl CloseCause {
     /// The label under which the metrics count this close. `None` if the client or the network has ended the
     /// connection.
-    fn reason(&self) -> Option<CloseReason> {
+    fn metrics_reason(&self) -> Option<CloseReason> {
         Some(match self {
-            // An I/O error is the network's doing, except for `InvalidData`, with which TLS reports a bad record.
+            // Do not count I/O errors, because the client or the network causes them. The exception is `InvalidData`,
+            // with which TLS reports an invalid record from the client.
             CloseCause::Frame(FrameError::Io(error)) if error.kind() != ErrorKind::InvalidData => return None,
             CloseCause::Frame(FrameError::Io(_) | FrameError::Negative(_))
             | CloseCause::OtherProtocol(_)
@@ -79,14 +80,15 @@ impl CloseCause {
 impl Connection {
     /// Ends the connection, whatever it is doing.
     pub(super) fn close(&self, broker: &Broker, why: &CloseCause) {
-        self.on_closed(broker, why);
+        self.count_and_log_close(broker, why);
         self.end();
     }
 
-    /// Counts and logs why the connection is closed. Uses debug level unless the operator or the client's owner can act.
-    pub(super) fn on_closed(&self, broker: &Broker, why: &CloseCause) {
-        if !self.is_closing.replace(true)
-            && let Some(reason) = why.reason()
+    /// Counts the reason for the close in the metrics, and logs it. The log line has debug level, unless the reason is
+    /// something that an operator or the client's developer can fix.
+    pub(super) fn count_and_log_close(&self, broker: &Broker, why: &CloseCause) {
+        if !self.is_close_counted.replace(true)
+            && let Some(reason) = why.metrics_reason()
         {
             broker.metrics.connections_closed.of(reason).add(1);
         }

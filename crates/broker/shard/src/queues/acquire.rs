@@ -42,13 +42,13 @@ impl PartitionFetch {
     /// rises again for this partition, so a fetch that reads several times gets no more records than one that reads
     /// once.
     fn limit_to_fair_share(&mut self, state: &SharePartitionState) {
-        self.demand.allowance = self.demand.allowance.min(self.grant.records() + state.allowance(self.demand.holder));
+        self.demand.allowance = self.demand.allowance.min(self.grant.record_count() + state.allowance(self.demand.holder));
     }
 
     /// The next offset that this fetch should read. `None` if there is no such offset, or if it is below the end of the
     /// batches that the response has already.
     fn next_read_offset(&self, queue: &Queue) -> Option<i64> {
-        queue.next_read(self.demand, &self.grant).filter(|offset| *offset >= self.records_end_offset)
+        queue.next_read_offset(self.demand, &self.grant).filter(|offset| *offset >= self.records_end_offset)
     }
 
     fn add_batches(&mut self, batches: SharedBatches) {
@@ -141,7 +141,7 @@ impl Queues {
         if let Some(replica) = self.replicas.serving(share.partition) {
             replica.metrics.counters.bytes_out.add_from_any_thread(records.len() as u64);
         }
-        Ok(Acquired { records, is_alone: grant.is_alone(), deliveries: grant.deliveries, withheld_bytes: None })
+        Ok(Acquired { records, is_alone: grant.excludes_other_partitions(), deliveries: grant.deliveries, withheld_bytes: None })
     }
 
     /// Reads and locks records until the fetch is full or the partition has no more for it.
@@ -152,14 +152,14 @@ impl Queues {
     ) -> Result<(), ShareError> {
         let mut empty_reads = 0;
         while empty_reads < FRUITLESS_READS_MAX
-            && turn.grant.records() < turn.demand.records_max
+            && turn.grant.record_count() < turn.demand.records_max
             && turn.limit.has_room()
         {
-            let before = turn.grant.records();
+            let before = turn.grant.record_count();
             if self.read_and_lock(share, turn).await?.is_break() {
                 break;
             }
-            empty_reads += usize::from(turn.grant.records() == before);
+            empty_reads += usize::from(turn.grant.record_count() == before);
             self.cx.rt.yield_if_needed().await;
         }
         Ok(())

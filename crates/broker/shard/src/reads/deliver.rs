@@ -27,7 +27,7 @@ impl Reads {
 
     /// Reads a partition to its end, if that needs no wait and the session's feed has room for the records.
     fn read_without_waiting(&self, part: FetchPart, reader: &Reader, feed: &FeedSender) -> Option<Fetched> {
-        let bytes = self.bytes_in_memory(&part, reader.isolation).filter(|bytes| feed.has_room_for(*bytes))?;
+        let bytes = self.bytes_in_memory(&part, reader.isolation).filter(|bytes| feed.has_credit_for(*bytes))?;
         // Read all new records, whatever the client's byte limits were when the subscription began. The fetch session
         // applies the client's current limits later.
         let limit = Limit { bytes, first_batch_bytes: None };
