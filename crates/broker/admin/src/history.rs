@@ -66,7 +66,7 @@ impl Sample {
             produced: shard.produce_bytes.get() as f64,
             consumed: shard.fetch_bytes.get() as f64,
             records: shard.produce_records.get() as f64,
-            busy: shard.cpu.working().as_secs_f64(),
+            busy: shard.cpu.working_time().as_secs_f64(),
             refused: 0,
             queue: Times::of(&shard.stage_queue),
             append: Times::of(&shard.stage_append),

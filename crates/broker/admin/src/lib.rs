@@ -235,8 +235,8 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
     tokio::spawn(keep_history(shared.clone()));
     tokio::spawn(lag::measure(shared.clone()));
     tokio::spawn(lag::answer_clients(shared.clone()));
-    tokio::spawn(load::measure(shared.clone()));
-    tokio::spawn(load::answer_clients(shared.clone()));
+    tokio::spawn(load::measure_periodically(shared.clone()));
+    tokio::spawn(load::answer_load_requests(shared.clone()));
     tokio::spawn(answer_peers(shared.clone()));
     tokio::spawn(answer_clients(shared.clone()));
     let (drain, draining) = oneshot::channel::<()>();

@@ -1,7 +1,7 @@
 //! Measures this broker's load, for `chronik top`, the status page and the benchmark. `extensions::load` has the answers.
 //!
 //! ```text
-//! a connection's account -> its shard's tally -> a round -> the window of the last rounds -> the busiest
+//! a connection's account -> its shard's tally -> an interval -> the window of the last intervals -> the busiest
 //! the shards' metrics, /proc, the cgroup -> counters
 //! ```
 //!
@@ -19,25 +19,26 @@ use runtime::Rt;
 use crate::history::INTERVAL;
 use crate::{Shared, lock, now};
 
-pub(crate) async fn measure(shared: Arc<Shared>) {
+pub(crate) async fn measure_periodically(shared: Arc<Shared>) {
     while !shared.has_started() {
         tokio::time::sleep(INTERVAL / 20).await;
     }
-    // A blocked shard delays this collection. The window's figures then grow too old, and it stops reporting them.
+    // A blocked shard delays the answer, and so the next sample. The load window then stops reporting its figures,
+    // because they are too old.
     while let Some(tallies) = shared.link.tallies.ask(()).await {
-        lock(&shared.reporter).window.on_round(tallies, lock(&shared.renderer).lists(), now());
+        lock(&shared.reporter).load_window.add_sample(tallies, lock(&shared.renderer).lists(), now());
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
-pub(crate) async fn answer_clients(shared: Arc<Shared>) {
+pub(crate) async fn answer_load_requests(shared: Arc<Shared>) {
     let process_id = format!("{:032x}", Rt::Ring.random_u128());
     loop {
         let (Question { counters, busiest }, reply) = shared.link.loads.next().await;
         let answer = Answer {
             broker: shared.config.process.node_id.0,
-            counters: counters.then(|| counters::read(&shared, &process_id)),
-            busiest: busiest.and_then(|selection| lock(&shared.reporter).window.busiest(selection, now())),
+            counters: counters.then(|| counters::read_all(&shared, &process_id)),
+            busiest: busiest.and_then(|selection| lock(&shared.reporter).load_window.busiest(selection, now())),
         };
         reply(serde_json::to_vec(&answer).expect("plain data can be written").into());
         tokio::task::yield_now().await;

@@ -153,20 +153,22 @@ pub(super) struct Reporter {
     metrics: Arc<Metrics>,
     started: Instant,
     history: History,
-    rates: rates::Rates,
+    rates: rates::TrafficRates,
     /// For each directory, the bytes that its limit has deleted, and when they last grew.
     deletions: BTreeMap<String, (u64, Instant)>,
     pub(super) watch: Watch,
-    pub(super) window: LoadWindow,
+    pub(super) load_window: LoadWindow,
 }
 
 impl Reporter {
     pub(super) fn new(metrics: Arc<Metrics>, me: BrokerId) -> Reporter {
-        let (started, rates, watch) = (now(), rates::Rates::new(now()), Watch::default());
+        let started = now();
+        let rates = rates::TrafficRates::new(now());
+        let watch = Watch::default();
         Reporter {
             me,
             history: History::new(metrics.shards.len(), started),
-            window: LoadWindow::new(metrics.clone(), me, started),
+            load_window: LoadWindow::new(metrics.clone(), me, started),
             metrics,
             started,
             rates,
@@ -194,7 +196,7 @@ impl Reporter {
         let topics = self.topics(question, lists);
         let metrics = &self.metrics;
         let shards = metrics.shards.iter().zip(&self.history.shards).enumerate().map(|(number, (shard, last))| {
-            let rates = self.window.shard(number, now()).unwrap_or_default();
+            let rates = self.load_window.shard_rates(number, now()).unwrap_or_default();
             Shard {
                 busy: last.busy,
                 waiting: rates.waiting,
@@ -220,8 +222,8 @@ impl Reporter {
             shards: shards.collect(),
             disks: disks.collect(),
             history: self.history.samples.iter().copied().collect(),
-            produce_times: self.window.produce_times(now()),
-            busiest: question.busiest.and_then(|selection| self.window.busiest(selection, now())),
+            produce_times: self.load_window.produce_latencies(now()),
+            busiest: question.busiest.and_then(|selection| self.load_window.busiest(selection, now())),
             topics,
             replicas: replicas(question, lists),
             groups,
@@ -230,8 +232,8 @@ impl Reporter {
             groups_of: question.groups_of.clone(),
             ..Report::default()
         };
-        report.troubles = troubles::find(self.me, &report, &self.window, metrics, lists);
-        report.troubles.extend(lag::show::troubles(self.me.0, &self.watch));
+        report.troubles = troubles::find(self.me, &report, &self.load_window, metrics, lists);
+        report.troubles.extend(lag::show::group_troubles(self.me.0, &self.watch));
         report
     }
 

@@ -250,13 +250,13 @@ fn the_first_report_has_the_rates_of_a_topic() {
 fn a_topic_keeps_its_rate_when_a_replica_leaves_and_returns() {
     let metrics = Arc::new(Metrics::new(1));
     let mut renderer = Renderer::new(metrics.clone(), false, usize::MAX);
-    let mut rates = report::rates::Rates::new(now());
+    let mut rates = report::rates::TrafficRates::new(now());
     let [staying, leaving, returned] =
         [0, 1, 1].map(|index| Arc::new(metrics::PartitionMetrics::new("orders".into(), index)));
     let mut produced = |replicas| {
         metrics.shard(0).partitions.put(replicas);
         rates.sample(renderer.lists(), now());
-        rates.active().map(|(_, amounts)| amounts.produced_bytes).sum::<u64>()
+        rates.active_topics().map(|(_, amounts)| amounts.produced_bytes).sum::<u64>()
     };
     leaving.counters.bytes_in.add(5000);
     assert_eq!(produced(vec![staying.clone(), leaving.clone()]), 5000);

@@ -39,41 +39,43 @@ impl Slots {
         self.0.iter().skip(slot).for_each(|(owner, _)| owner.store(NOBODY, Relaxed));
     }
 
-    fn taken(&self) -> impl Iterator<Item = (i64, i64)> {
+    fn followers_and_values(&self) -> impl Iterator<Item = (i64, i64)> {
         let slots = self.0.iter().map(|(owner, value)| (owner.load(Relaxed), value.load(Relaxed)));
         slots.filter(|(owner, _)| *owner != NOBODY)
     }
 
-    fn read(&self, shown: impl Fn(i64) -> i64) -> Reading {
-        let taken = self.taken();
-        Reading::Labelled(taken.map(|(owner, value)| (format!("follower_id=\"{owner}\""), shown(value))).collect())
+    fn read(&self, to_reported: impl Fn(i64) -> i64) -> Reading {
+        let values = self.followers_and_values();
+        Reading::Labelled(
+            values.map(|(owner, value)| (format!("follower_id=\"{owner}\""), to_reported(value))).collect(),
+        )
     }
 }
 
 /// The most followers for which a shard keeps a histogram of lag. Further brokers get none.
-const BROKERS_MAX: usize = 256;
+const LAG_HISTOGRAMS_MAX: usize = 256;
 
 /// A histogram of times for each broker that has followed a shard.
-pub struct LatencyByBroker([OnceLock<Box<(i32, LatencyMs)>>; BROKERS_MAX]);
+pub struct LatencyByBroker([OnceLock<Box<(i32, LatencyMs)>>; LAG_HISTOGRAMS_MAX]);
 
 impl Default for LatencyByBroker {
     fn default() -> LatencyByBroker {
-        LatencyByBroker([const { OnceLock::new() }; BROKERS_MAX])
+        LatencyByBroker([const { OnceLock::new() }; LAG_HISTOGRAMS_MAX])
     }
 }
 
 impl LatencyByBroker {
     /// Returns the histogram of `broker`, and creates it if necessary; `None` if all slots are taken. Only the shard's
     /// thread may call this. The search begins at the slot of the broker's id, so it usually ends there.
-    pub(crate) fn of(&self, broker: i32) -> Option<&LatencyMs> {
-        (0..BROKERS_MAX).find_map(|step| {
-            let slot = &self.0[(broker.cast_unsigned() as usize + step) % BROKERS_MAX];
+    pub(crate) fn get_or_create(&self, broker: i32) -> Option<&LatencyMs> {
+        (0..LAG_HISTOGRAMS_MAX).find_map(|step| {
+            let slot = &self.0[(broker.cast_unsigned() as usize + step) % LAG_HISTOGRAMS_MAX];
             let (owner, times) = &**slot.get_or_init(|| Box::new((broker, LatencyMs::default())));
             (*owner == broker).then_some(times)
         })
     }
 
-    pub fn each(&self) -> impl Iterator<Item = &(i32, LatencyMs)> {
+    pub fn histograms(&self) -> impl Iterator<Item = &(i32, LatencyMs)> {
         self.0.iter().filter_map(|slot| Some(&**slot.get()?))
     }
 }
@@ -88,9 +90,8 @@ impl ByFollower {
         self.0.set(slot, follower, value);
     }
 
-    /// Each follower's id with its value.
-    pub fn each(&self) -> impl Iterator<Item = (i32, i64)> {
-        self.0.taken().map(|(follower, value)| (follower as i32, value))
+    pub fn values_by_follower_id(&self) -> impl Iterator<Item = (i32, i64)> {
+        self.0.followers_and_values().map(|(follower, value)| (follower as i32, value))
     }
 
     /// Clears the slots from `slot` on. Called when the partition has fewer followers than before.

@@ -100,16 +100,16 @@ impl Instrument for Gauge {
 
 /// The total time covered by some time spans, in which overlaps count only once.
 #[derive(Debug, Default)]
-pub struct CoveredTime {
-    pub ns: Counter,
-    last_end: AtomicU64,
+pub struct TimeSpanUnion {
+    pub total_ns: Counter,
+    last_span_end_ns: AtomicU64,
 }
 
-impl CoveredTime {
+impl TimeSpanUnion {
     /// Adds a span that has just ended. Only the writing thread may call it.
     pub fn add(&self, begun: Monotonic, ended: Monotonic) {
-        self.ns.add(ended.0.saturating_sub(begun.0.max(self.last_end.load(Relaxed))));
-        self.last_end.store(ended.0, Relaxed);
+        self.total_ns.add(ended.0.saturating_sub(begun.0.max(self.last_span_end_ns.load(Relaxed))));
+        self.last_span_end_ns.store(ended.0, Relaxed);
     }
 }
 
@@ -202,7 +202,7 @@ impl LatencyMs {
     }
 
     /// The upper bound in microseconds and the count of each bucket that is not empty.
-    pub fn buckets(&self) -> impl Iterator<Item = (u64, u64)> {
+    pub fn counts_by_upper_bound_us(&self) -> impl Iterator<Item = (u64, u64)> {
         let counts = self.0.counts.iter().map(|count| count.load(Relaxed)).enumerate();
         counts.filter(|(_, count)| *count > 0).map(|(bucket, count)| (Buckets::<3>::bound(bucket) as u64, count))
     }

@@ -87,7 +87,7 @@ impl Renderer {
         }
         for (number, shard) in metrics.shards.iter().enumerate() {
             let label = format!("shard=\"{number}\"");
-            let activity = shard.cpu.activity();
+            let activity = shard.cpu.executor_activity();
             page.sample(&system::SHARD_CPU, &label, shard.cpu.read().as_secs_f64());
             page.sample(&system::SHARD_LONGEST_TURN, &label, activity.longest_turn().as_secs_f64());
             page.sample(&system::SHARD_SLEEPS, &label, activity.sleeps());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use model::BrokerId;
 
 use super::followers::LatencyByBroker;
-use super::instrument::{Amount, ByApi, ByError, Counter, CoveredTime, Gauge, LatencyMs, SecondsByApi, SizeBytes};
+use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes, TimeSpanUnion};
 use super::latest::Latest;
 use super::partition::PartitionMetrics;
 use super::queue::QueueFigures;
@@ -290,7 +290,7 @@ metric_set! {
         /// The processor time of the shard's thread.
         cpu: ThreadClock;
         /// The total time in which at least one flush cycle was in flight.
-        flushing: CoveredTime;
+        flushing: TimeSpanUnion;
         /// `replication_lag`, broken down by follower.
         lag_by_follower: LatencyByBroker;
     }
@@ -404,9 +404,9 @@ impl ShardMetrics {
     }
 
     /// Records the time from a local append until another replica has flushed the records.
-    pub fn replicated(&self, follower: BrokerId, time: Duration) {
+    pub fn observe_replication_lag(&self, follower: BrokerId, time: Duration) {
         self.replication_lag.observe(time);
-        self.lag_by_follower.of(follower.0).inspect(|lag| lag.observe(time));
+        self.lag_by_follower.get_or_create(follower.0).inspect(|lag| lag.observe(time));
     }
 
     /// Sets whether one flush makes all logs durable on this file system.

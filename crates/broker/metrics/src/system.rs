@@ -69,13 +69,13 @@ pub(crate) const SHARD_SLEEPS: Metric = Metric {
 
 /// The processor time of one thread. Other threads read it from the kernel, so it costs that thread nothing.
 #[derive(Debug, Default)]
-pub struct ThreadClock(OnceLock<Thread>);
+pub struct ThreadClock(OnceLock<MeasuredThread>);
 
 #[derive(Debug)]
-struct Thread {
-    clock: libc::clockid_t,
+struct MeasuredThread {
+    cpu_clock: libc::clockid_t,
     /// The thread's directory, relative to /proc.
-    dir: Option<PathBuf>,
+    proc_dir: Option<PathBuf>,
     activity: Arc<Activity>,
 }
 
@@ -85,29 +85,30 @@ impl ThreadClock {
         let mut clock = 0;
         // SAFETY: the calling thread exists, and `clock` can be written.
         if unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) } == 0 {
-            let dir = fs::read_link("/proc/thread-self").ok();
-            self.0.get_or_init(|| Thread { clock, dir, activity: Activity::of_this_thread() });
+            let proc_dir = fs::read_link("/proc/thread-self").ok();
+            self.0.get_or_init(|| MeasuredThread { cpu_clock: clock, proc_dir, activity: Activity::of_this_thread() });
         }
     }
 
     /// Zero before the thread has begun and after it has ended.
     pub fn read(&self) -> Duration {
-        self.0.get().and_then(|thread| read_clock(thread.clock)).unwrap_or_default()
+        self.0.get().and_then(|thread| read_clock(thread.cpu_clock)).unwrap_or_default()
     }
 
     /// As [`ThreadClock::read`], without the time in which the thread has only polled for events.
-    pub fn working(&self) -> Duration {
+    pub fn working_time(&self) -> Duration {
         self.0.get().map_or(Duration::ZERO, |thread| self.read().saturating_sub(thread.activity.polling_time()))
     }
 
     /// The counters of the thread's executor. They are all zero until the thread has called [`ThreadClock::attach`].
-    pub fn activity(&self) -> Arc<Activity> {
+    pub fn executor_activity(&self) -> Arc<Activity> {
         self.0.get().map(|thread| thread.activity.clone()).unwrap_or_default()
     }
 
-    /// For how long the thread could have run, but has waited for a processor.
-    pub fn waiting(&self) -> Option<Duration> {
-        let text = fs::read_to_string(Path::new("/proc").join(self.0.get()?.dir.as_ref()?).join("schedstat")).ok()?;
+    /// The total time for which the thread was runnable, but waited for a processor.
+    pub fn run_queue_wait_time(&self) -> Option<Duration> {
+        let text =
+            fs::read_to_string(Path::new("/proc").join(self.0.get()?.proc_dir.as_ref()?).join("schedstat")).ok()?;
         let waiting = text.split(' ').nth(1)?.parse().ok()?;
         // A kernel without scheduler statistics shows only zeros.
         (text.trim() != "0 0 0").then(|| Duration::from_nanos(waiting))

@@ -26,11 +26,13 @@ pub(super) fn groups(image: &Image, statuses: &GroupStatuses, watch: &Watch, mut
             Group { state: status.state, members: status.members.len(), is_skipped: true, ..Group::default() };
         group.is_share = status.group_type == GroupType::Share;
         group.empty_since_ms = status.empty_since_ms;
-        group.timeout = StallTimeout(stall_timeout_ms(image.group_configs(&status.group_id)).into());
+        group.stall_timeout = StallTimeout(stall_timeout_ms(image.group_configs(&status.group_id)).into());
         if status.offsets.len() + status.progress.len() + HISTORY_ROWS < rows_left {
             let rows = rows(image, status, watch.groups.get(&status.group_id));
             if let Some(left) = rows_left.checked_sub(rows.len() + HISTORY_ROWS) {
-                (group.rows, group.is_skipped, rows_left) = (rows, false, left);
+                group.rows = rows;
+                group.is_skipped = false;
+                rows_left = left;
             }
         }
         (status.group_id.clone(), group)
@@ -47,7 +49,7 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
             if offset.offset >= 0 {
                 row.facts.committed = Some(offset.offset);
                 row.commit_ms = Some(offset.commit_timestamp_ms);
-                row.moved_ms = Some(offset.moved_timestamp_ms);
+                row.offset_changed_ms = Some(offset.moved_timestamp_ms);
             }
         }
     }
@@ -71,7 +73,8 @@ fn rows(image: &Image, status: &GroupStatus, before: Option<&Group>) -> Vec<Row>
             let Some(topic) = image.topic_by_name(of_topic[0].0) else { continue };
             for (_, index) in of_topic {
                 let row = row_of(&mut rows, topic, *index);
-                (row.member, row.members) = (Some(member.member_id.clone()), row.members + 1);
+                row.member = Some(member.member_id.clone());
+                row.members += 1;
             }
         }
     }

@@ -38,7 +38,7 @@ pub(crate) fn figures(watch: &Watch) -> Vec<GroupFigures> {
 
 /// Returns the health findings about consumer groups: one for each of the groups that have been stalled longest, one
 /// for all other stalled groups, and one for the groups whose lag cannot be measured.
-pub(crate) fn troubles(me: i32, watch: &Watch) -> Vec<Trouble> {
+pub(crate) fn group_troubles(me: i32, watch: &Watch) -> Vec<Trouble> {
     let mut worst = Vec::from_iter(watch.groups.iter().filter_map(|(id, group)| {
         let stalled = group.rows.iter().filter_map(|row| Some((Reverse(row.stalled_seconds()?), row)));
         Some((stalled.min_by_key(|(seconds, _)| *seconds)?, id, group))

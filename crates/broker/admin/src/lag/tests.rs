@@ -69,14 +69,14 @@ impl Rig {
             let mut group = Group::default();
             let mut known = BTreeMap::new();
             self.note_times();
-            group.timeout = self.timeout;
+            group.stall_timeout = self.timeout;
             group.empty_since_ms = self.member_seen_ms.filter(|_| !self.has_member);
             let busy = (self.commits.then_some(self.now_ms), ends(0, self.now_ms));
             for (partition, (committed, ends)) in (0..).zip([busy, (self.committed, self.ends)]) {
                 let mut row = Row::new(PartitionId { topic_id, partition }, "t".into());
                 row.facts.committed = committed;
                 row.commit_ms = committed.map(|_| self.commit_ms);
-                row.moved_ms = committed.map(|_| self.moved.1);
+                row.offset_changed_ms = committed.map(|_| self.moved.1);
                 row.member = self.has_member.then(|| "m".into());
                 row.members = usize::from(self.has_member);
                 if let Some(progress) = self.progress.clone().filter(|_| partition == 1) {
@@ -145,7 +145,7 @@ fn the_lag_is_what_the_group_can_still_read() {
 fn one_partition_stalls_although_its_offset_is_committed_again_and_others_move() {
     let mut rig = rig(Some(5), ends(0, 9));
     assert!(!rig.stalls_within(150) && rig.stalls_within(2));
-    let what = &show::troubles(1, &rig.watch)[0].what;
+    let what = &show::group_troubles(1, &rig.watch)[0].what;
     assert!(what.contains("in t-1") && what.contains("“m” is 4 records behind"), "{what}");
     assert_eq!(rig.searches, 1);
     rig.ends = ends(7, 9);
@@ -164,7 +164,7 @@ fn stalled_groups_beyond_the_named_ones_are_counted() {
         assert!(rig.stalls_within(300));
         all.groups.extend(rig.watch.groups.into_values().map(|group| (name.into(), group)));
     }
-    let troubles = show::troubles(1, &all);
+    let troubles = show::group_troubles(1, &all);
     assert!(troubles.len() == 4 && troubles[3].what.contains("Broker 1 sees stalls in 2 further groups"));
 }
 
@@ -174,7 +174,7 @@ fn a_stall_outlasts_its_member_until_the_offset_moves_or_the_group_is_idle() {
         let mut rig = rig(Some(5), ends(0, 9));
         assert!(rig.stalls_within(300));
         rig.has_member = false;
-        assert!(rig.stalls_within(3000) && show::troubles(1, &rig.watch)[0].what.contains("has no member"));
+        assert!(rig.stalls_within(3000) && show::group_troubles(1, &rig.watch)[0].what.contains("has no member"));
         rig.committed = Some(committed);
         assert!(!rig.stalls_within(seconds));
     }

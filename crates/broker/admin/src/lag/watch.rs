@@ -48,7 +48,7 @@ pub(crate) struct Group {
     pub(crate) is_share: bool,
     pub(crate) members: usize,
     pub(super) empty_since_ms: Option<i64>,
-    pub(super) timeout: StallTimeout,
+    pub(super) stall_timeout: StallTimeout,
     /// The partitions that are assigned, have a commit, or are stalled, in the order of [`Row::name`].
     pub(crate) rows: Vec<Row>,
     /// Those that a member has left before their first commit. They count for no lag, but may yet prove stalled.
@@ -67,7 +67,7 @@ pub(crate) struct Row {
     pub(crate) members: usize,
     pub(crate) commit_ms: Option<i64>,
     /// When the committed offset last changed.
-    pub(super) moved_ms: Option<i64>,
+    pub(super) offset_changed_ms: Option<i64>,
     progress: Option<Arc<Progress>>,
     pub(crate) facts: Facts,
     activity: ConsumerActivity,
@@ -83,7 +83,7 @@ struct Standstill {
     stall_clock: Option<StallClock>,
     /// Whether `stall_clock` is only an estimate, which must be corrected once the arrival of the waiting record is
     /// known.
-    is_estimated: bool,
+    is_clock_estimated: bool,
     /// Outlasts a move, so that rows take turns.
     searched_ms: i64,
 }
@@ -102,7 +102,7 @@ impl Watch {
             before.rows.append(&mut before.left);
             before.rows.sort_by(|one, other| one.name().cmp(&other.name()));
             let commits = group.is_share || group.commit_age_seconds().is_some();
-            group.note_activity(now_ms);
+            group.update_consumer_activity(now_ms);
             for row in &mut group.rows {
                 let arrivals =
                     self.arrivals.entry(row.id).or_insert_with(|| earlier.remove(&row.id).unwrap_or_default());
@@ -110,19 +110,20 @@ impl Watch {
                 let place = before.rows.binary_search_by_key(&row.name(), Row::name).ok();
                 let row_before = place.map(|index| &before.rows[index]).filter(|it| it.id == row.id);
                 match row_before {
-                    Some(before) => row.inherit(before),
+                    Some(before) => row.carry_over_from(before),
                     None => row.estimate_earlier_stall(),
                 }
                 row.measure_progress();
                 row.date(arrivals);
                 if !commits {
-                    row.note_fetches(row_before);
+                    row.reset_stall_if_fetched(row_before);
                 }
                 row.advance_stall_clock(row_before);
             }
             group.history = before.history;
         }
-        (self.groups, self.now_ms) = (groups, now_ms);
+        self.groups = groups;
+        self.now_ms = now_ms;
         [true, false].into_iter().flat_map(|has_member| self.choose_searches(has_member)).collect()
     }
 
@@ -171,13 +172,18 @@ impl Group {
         self.rows.iter().filter_map(Row::commit_age_seconds).min()
     }
 
-    fn note_activity(&mut self, now_ms: i64) {
-        let Group { timeout, empty_since_ms, .. } = *self;
+    fn update_consumer_activity(&mut self, now_ms: i64) {
+        let Group { stall_timeout, empty_since_ms, .. } = *self;
         for rows in self.rows.chunk_by_mut(|one, next| one.id.topic_id == next.id.topic_id) {
             let commit_ms = rows.iter().filter_map(|row| row.commit_ms).max();
             for row in rows {
-                row.activity =
-                    ConsumerActivity { now_ms, timeout, has_member: row.member.is_some(), commit_ms, empty_since_ms };
+                row.activity = ConsumerActivity {
+                    now_ms,
+                    stall_timeout,
+                    has_assigned_member: row.member.is_some(),
+                    last_topic_commit_ms: commit_ms,
+                    group_empty_since_ms: empty_since_ms,
+                };
             }
         }
     }
@@ -224,7 +230,7 @@ impl Row {
             member: None,
             members: 0,
             commit_ms: None,
-            moved_ms: None,
+            offset_changed_ms: None,
             progress: None,
             facts: Facts::default(),
             activity: ConsumerActivity::default(),
@@ -285,59 +291,64 @@ impl Row {
     }
 
     fn estimate_earlier_stall(&mut self) {
-        let stall_clock = self.moved_ms.and_then(|moved_ms| StallClock::assumed(moved_ms, self.activity));
-        self.standstill =
-            Standstill { since_ms: self.activity.now_ms, stall_clock, is_estimated: true, ..Standstill::default() };
+        let stall_clock = self.offset_changed_ms.and_then(|ms| StallClock::estimate_since(ms, self.activity));
+        self.standstill = Standstill {
+            since_ms: self.activity.now_ms,
+            stall_clock,
+            is_clock_estimated: true,
+            ..Standstill::default()
+        };
     }
 
     fn correct_estimated_stall(&mut self) {
-        if self.facts.has_record() && std::mem::take(&mut self.standstill.is_estimated) {
+        if self.facts.has_record() && std::mem::take(&mut self.standstill.is_clock_estimated) {
             let waited = self.facts.lag(self.activity.now_ms).seconds.unwrap_or_default();
             let arrival_ms = self.activity.now_ms - waited.value * 1000;
-            self.standstill.stall_clock = self.standstill.stall_clock.and_then(|it| it.not_before(arrival_ms));
+            self.standstill.stall_clock =
+                self.standstill.stall_clock.and_then(|it| it.excluding_time_before(arrival_ms));
         }
     }
 
-    fn inherit(&mut self, before: &Row) {
+    fn carry_over_from(&mut self, previous: &Row) {
         self.standstill.since_ms = self.activity.now_ms;
-        self.standstill.searched_ms = before.standstill.searched_ms;
+        self.standstill.searched_ms = previous.standstill.searched_ms;
         // Committing the same offset again is no progress.
-        if before.finished() == self.finished() {
-            self.standstill = before.standstill;
+        if previous.finished() == self.finished() {
+            self.standstill = previous.standstill;
         }
-        let has_kept_records = before.facts.ends.zip(self.facts.ends).is_some_and(|(then, now)| then.end <= now.end);
-        self.facts.next = before.facts.next.filter(|_| has_kept_records);
+        let has_kept_records = previous.facts.ends.zip(self.facts.ends).is_some_and(|(then, now)| then.end <= now.end);
+        self.facts.next = previous.facts.next.filter(|_| has_kept_records);
     }
 
     fn date(&mut self, arrivals: &Arrivals) {
         self.facts.arrival = self.facts.first_unread().and_then(|offset| arrivals.of(offset));
     }
 
-    /// Resets the stall of a group that never commits, if any consumer has fetched from the partition. Such a group
-    /// keeps its offsets elsewhere, or needs none, so fetching is its progress. A fetch names no group, so the group is
-    /// known to stand still only while no consumer at all gets records.
-    fn note_fetches(&mut self, before: Option<&Row>) {
+    /// Resets the stall clock if any consumer has fetched from the partition. This is for a group that never commits:
+    /// it keeps its offsets elsewhere, or needs none, so fetching is its only visible progress. A fetch request names
+    /// no group, so a fetch by any consumer must count.
+    fn reset_stall_if_fetched(&mut self, previous: Option<&Row>) {
         let sent_bytes = |row: &Row| row.facts.ends?.sent_bytes;
-        if sent_bytes(self).is_none() || sent_bytes(self) != before.and_then(sent_bytes) {
+        if sent_bytes(self).is_none() || sent_bytes(self) != previous.and_then(sent_bytes) {
             self.standstill = Standstill { first_end: None, stall_clock: None, ..self.standstill };
         }
     }
 
-    fn advance_stall_clock(&mut self, before: Option<&Row>) {
+    fn advance_stall_clock(&mut self, previous: Option<&Row>) {
         let may_wait = self.facts.ends.is_none_or(|ends| self.has_waiting_records(ends));
         let Row { facts, standstill, activity, .. } = self;
-        let has_committed =
-            facts.committed.is_some() && before.is_some_and(|it| it.activity.commit_ms < activity.commit_ms);
-        let Some(ends) = facts.ends.filter(|_| activity.has_member || has_committed) else {
+        let has_committed = facts.committed.is_some()
+            && previous.is_some_and(|it| it.activity.last_topic_commit_ms < activity.last_topic_commit_ms);
+        let Some(ends) = facts.ends.filter(|_| activity.has_assigned_member || has_committed) else {
             standstill.stall_clock =
-                standstill.stall_clock.filter(|_| may_wait).and_then(|it| it.without_consumer(*activity));
+                standstill.stall_clock.filter(|_| may_wait).and_then(|it| it.advance_without_consumer(*activity));
             return;
         };
         // Without a commit, the member may have begun at the end, and owes nothing for older records.
         let first_end = *standstill.first_end.get_or_insert(ends.end);
         let is_owed = facts.committed.is_some() || first_end < ends.stable_end();
         let stall_clock = standstill.stall_clock.unwrap_or(StallClock::new(activity.now_ms));
-        standstill.stall_clock = (is_owed && may_wait).then(|| stall_clock.with_consumer(*activity));
+        standstill.stall_clock = (is_owed && may_wait).then(|| stall_clock.advance_with_consumer(*activity));
     }
 
     fn wanted_search(&self) -> Option<i64> {
@@ -345,6 +356,6 @@ impl Row {
         let arrival = self.facts.arrival?;
         let patience_ms = if self.facts.ends?.stable.is_some() { SEARCH_MARKERS_AFTER_MS } else { SEARCH_AFTER_MS };
         let waited_ms = self.activity.now_ms - self.standstill.since_ms.max(arrival.by_ms);
-        (!arrival.is_precise() || waited_ms >= patience_ms.min(self.activity.timeout.0 / 2)).then_some(offset)
+        (!arrival.is_precise() || waited_ms >= patience_ms.min(self.activity.stall_timeout.0 / 2)).then_some(offset)
     }
 }

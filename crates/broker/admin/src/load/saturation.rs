@@ -9,42 +9,42 @@ use crate::page::units::{count, percent};
 use crate::report::rates::ShardTraffic;
 
 /// A shard counts as saturated if it works for at least this fraction of the time.
-pub(crate) const BUSY_SHARE: f64 = 0.9;
+pub(crate) const SATURATED_TIME_FRACTION: f64 = 0.9;
 /// A shard is mostly idle if it works or waits for a processor for less than this share of the time.
-const IDLE_SHARE: f64 = 0.3;
+const IDLE_TIME_FRACTION: f64 = 0.3;
 /// A single partition is blamed for a shard's saturation if it has at least this fraction of the shard's bytes. It
 /// would nearly saturate any other shard too.
-const DOMINANT_SHARE: f64 = 0.7;
+const DOMINANT_PARTITION_FRACTION: f64 = 0.7;
 /// A shard's saturation is blamed on its partitions only if they had more bytes than this between two samples. Fewer
 /// cannot saturate a shard, even in the smallest batches.
 const SATURATING_BYTES_MIN: u64 = 100_000;
 
-// The remedies for the three likely causes of a saturated shard.
-const ONE_PARTITION: &str = "A partition uses only one shard. Give the topic more partitions, use keys with less skew, \
-    or let its producers batch more.";
-const SEVERAL_PARTITIONS: &str = "Several busy partitions share this shard. Give their topics more partitions, or let \
-    another broker lead one of them.";
-const OTHER_WORK: &str = "The shard's partitions have too little traffic to explain this, so its connections or \
-    follower replicas are the likely cause. Find the client with `chronik top --sort requests`, and let it batch more \
-    or use more connections.";
+const ONE_PARTITION_REMEDY: &str = "A partition uses only one shard. Give the topic more partitions, use keys with \
+    less skew, or let its producers batch more.";
+const SEVERAL_PARTITIONS_REMEDY: &str = "Several busy partitions share this shard. Give their topics more \
+    partitions, or let another broker lead one of them.";
+const OTHER_WORK_REMEDY: &str = "The shard's partitions have too little traffic to explain this, so its \
+    connections or follower replicas are the likely cause. Find the client with `chronik top --sort requests`, and let \
+    it batch more or use more connections.";
 
 /// Returns a finding with the likely cause if a shard is saturated while others are mostly idle. Both arguments list
 /// all shards of one broker.
 pub(super) fn find_saturated_beside_idle(shards: &[ShardRates], traffic: &[ShardTraffic]) -> Option<Trouble> {
-    let saturated = shards.iter().filter(|it| it.working >= BUSY_SHARE);
+    let saturated = shards.iter().filter(|it| it.working >= SATURATED_TIME_FRACTION);
     let ShardRates { broker, shard, .. } = saturated.clone().max_by(|a, b| a.working.total_cmp(&b.working))?;
-    let idle = shards.iter().filter(|it| it.working + it.waiting.unwrap_or(0.0) < IDLE_SHARE);
+    let idle = shards.iter().filter(|it| it.working + it.waiting.unwrap_or(0.0) < IDLE_TIME_FRACTION);
     let idle_bytes: u64 = idle.clone().filter_map(|it| traffic.get(it.shard)).map(|it| it.bytes).sum();
     let idle = idle.count();
     let mean_idle_bytes = idle_bytes.checked_div(idle as u64)?;
     let own = traffic.get(*shard)?;
     let is_due_to_traffic = own.bytes > SATURATING_BYTES_MIN.max(2 * mean_idle_bytes);
-    let (detail, remedy) = match own.busiest.as_ref().filter(|_| is_due_to_traffic) {
-        None => (String::new(), OTHER_WORK),
+    let (detail, remedy) = match own.busiest_partition.as_ref().filter(|_| is_due_to_traffic) {
+        None => (String::new(), OTHER_WORK_REMEDY),
         Some(busiest) => {
-            let share = own.busiest_bytes as f64 / own.bytes as f64;
+            let share = own.busiest_partition_bytes as f64 / own.bytes as f64;
             let detail = format!(", where {}-{} has {} of the bytes", busiest.topic, busiest.partition, percent(share));
-            (detail, if share >= DOMINANT_SHARE { ONE_PARTITION } else { SEVERAL_PARTITIONS })
+            let is_dominant = share >= DOMINANT_PARTITION_FRACTION;
+            (detail, if is_dominant { ONE_PARTITION_REMEDY } else { SEVERAL_PARTITIONS_REMEDY })
         }
     };
     let saturated = count(saturated.count(), "saturated shard");
@@ -80,19 +80,19 @@ mod tests {
         let beside_one = |partitions| found([(0.1, &[10]), (0.95, partitions)]).unwrap();
         assert!(beside_one(&[10, 90]).what.contains("shard 1, where t-1 has 90"));
         let remedies = [&[10, 90][..], &[50, 50], &[11], &[]].map(|partitions| beside_one(partitions).remedy);
-        assert_eq!(remedies, [ONE_PARTITION, SEVERAL_PARTITIONS, OTHER_WORK, OTHER_WORK]);
+        assert_eq!(remedies, [ONE_PARTITION_REMEDY, SEVERAL_PARTITIONS_REMEDY, OTHER_WORK_REMEDY, OTHER_WORK_REMEDY]);
     }
 
     #[test]
     fn other_saturated_shards_do_not_excuse_a_partition() {
         let mut shards = [(0.95, &[90_u64][..]); 16];
         shards[0] = (0.0, &[]);
-        assert_eq!(found(shards).unwrap().remedy, ONE_PARTITION);
+        assert_eq!(found(shards).unwrap().remedy, ONE_PARTITION_REMEDY);
     }
 
     #[test]
     fn a_trickle_of_records_is_not_blamed() {
-        assert_eq!(found([(0.0, &[]), (0.95, &[1])]).unwrap().remedy, OTHER_WORK);
+        assert_eq!(found([(0.0, &[]), (0.95, &[1])]).unwrap().remedy, OTHER_WORK_REMEDY);
     }
 
     #[test]

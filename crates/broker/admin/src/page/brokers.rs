@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use metadata::image::Broker;
 use model::BrokerId;
 
-use super::cells::{DASH, badge, bar, broker_link, cpu_wait, figure, p99, pages, table, topic_link};
+use super::cells::{DASH, badge, bar, broker_link, cpu_wait_cell, figure, p99_cell, pages, table, topic_link};
 use super::query::Tab;
 use super::units::{self, bytes, number, rate};
 use super::{View, configs, tables, traffic};
@@ -47,7 +47,8 @@ pub(super) fn is_shown(view: &View<'_>, broker: BrokerId) -> bool {
 
 /// The overview has no table of disks, so it shows each broker's fullest disk in place of the version.
 pub(super) fn list(view: &View<'_>) -> Markup {
-    let (image, is_overview) = (view.image, view.query.tab == Tab::Overview);
+    let image = view.image;
+    let is_overview = view.query.tab == Tab::Overview;
     let row = |broker: &Broker| {
         let report = view.report(broker.id);
         let last = report.and_then(|report| report.history.first());
@@ -68,10 +69,10 @@ pub(super) fn list(view: &View<'_>) -> Markup {
             (figure(Some(number(image.leader_counts().get(&broker.id).unwrap_or(&0)))))
             (figure(last.map(|it| rate(it.produced))))
             (figure(last.map(|it| rate(it.consumed))))
-            (p99(report.and_then(|it| p99_ms(it.produce_times.as_ref()?))))
+            (p99_cell(report.and_then(|it| p99_ms(it.produce_times.as_ref()?))))
             (figure(last.and_then(|it| it.flush.mean_ms()).map(units::millis)))
             (figure(report.map(|it| number(it.connections))))
-            (cpu_wait(report.and_then(|it| it.shards.iter().filter_map(|shard| shard.waiting).reduce(f64::max))))
+            (cpu_wait_cell(report.and_then(|it| it.shards.iter().filter_map(|shard| shard.waiting).reduce(f64::max))))
             td { @if let Some(report) = report { (load(&report.shards)) } @else { (DASH) } }
             td {
                 @if !is_overview { (report.map_or(DASH, |it| &it.build)) }
@@ -163,10 +164,10 @@ fn shards(shards: &[Shard]) -> Markup {
         html! {
             td { (index) }
             td { (bar(shard.busy, shard.busy >= FULL_SHARE)) }
-            (cpu_wait(shard.waiting))
+            (cpu_wait_cell(shard.waiting))
             (figure(Some(number(shard.replicas))))
             (figure(Some(rate(shard.produced))))
-            (p99(shard.p99_ms))
+            (p99_cell(shard.p99_ms))
         }
     });
     table("shards", "Shards", &html! {}, &["Shard", "Load", ">CPU wait", ">Replicas", ">Produced", ">p99"], rows)

@@ -48,12 +48,12 @@ pub(super) fn figure(text: Option<String>) -> Markup {
 }
 
 /// The table cell for a 99th percentile. It shows "≤", because a histogram gives only an upper bound.
-pub(super) fn p99(ms: Option<f64>) -> Markup {
+pub(super) fn p99_cell(ms: Option<f64>) -> Markup {
     figure(ms.map(|ms| format!("≤ {}", units::millis(ms))))
 }
 
 /// The table cell for the fraction of the time in which a shard has waited for a processor.
-pub(super) fn cpu_wait(share: Option<f64>) -> Markup {
+pub(super) fn cpu_wait_cell(share: Option<f64>) -> Markup {
     match share {
         Some(share @ 0.1..) => html! { td .number { (badge("warning", &units::percent(share))) } },
         _ => figure(share.map(units::percent)),

@@ -9,7 +9,7 @@ use crate::excerpt::label;
 /// Longer texts in a query are cut; no topic has a longer name.
 const QUERY_CHARS_MAX: usize = 250;
 
-pub(super) const ORDERS: [(Order, &str); 5] = [
+pub(super) const SORT_ORDER_NAMES: [(Order, &str); 5] = [
     (Order::Bytes, "bytes"),
     (Order::Produced, "produced"),
     (Order::Consumed, "consumed"),
@@ -71,7 +71,7 @@ impl PageQuery {
         let exact = |name: &str| form_urlencoded::parse(query.as_bytes()).find(|(key, _)| key == name).map(|it| it.1);
         let value = |name: &str| Some(exact(name)?.trim().chars().take(QUERY_CHARS_MAX).collect::<String>());
         let page = |name| value(name).and_then(|page| page.parse::<u32>().ok()).unwrap_or(1).saturating_sub(1) as usize;
-        let order = exact("sort").and_then(|sort| ORDERS.into_iter().find(|(_, name)| *name == sort));
+        let order = exact("sort").and_then(|sort| SORT_ORDER_NAMES.into_iter().find(|(_, name)| *name == sort));
         let rest = PageQuery {
             filter: value("filter").unwrap_or_default().to_lowercase(),
             shows_hour: exact("last").is_some_and(|time| time == "1h"),
@@ -101,7 +101,7 @@ impl PageQuery {
         query.extend_pairs(self.broker.map(|broker| ("broker", broker.0.to_string())));
         query.extend_pairs((!self.filter.is_empty()).then_some(("filter", &self.filter)));
         query.extend_pairs(self.shows_hour.then_some(("last", "1h")));
-        let order = ORDERS.into_iter().find(|(order, _)| *order == self.order && *order != Order::default());
+        let order = SORT_ORDER_NAMES.into_iter().find(|(order, _)| *order == self.order && *order != Order::default());
         query.extend_pairs(order.map(|(_, name)| ("sort", name)));
         let pages = [("page", page), ("members", self.member_page)].into_iter().filter(|(_, page)| *page > 0);
         query.extend_pairs(pages.map(|(name, page)| (name, (page + 1).to_string()))).finish()

@@ -7,17 +7,17 @@ use maud::{Markup, html};
 use model::BrokerId;
 
 use super::View;
-use super::cells::{DASH, badge, bar, broker_link, cpu_wait, figure, ids, p99, table, topic_link};
-use super::query::{ORDERS, PageQuery};
+use super::cells::{DASH, badge, bar, broker_link, cpu_wait_cell, figure, ids, p99_cell, table, topic_link};
+use super::query::{PageQuery, SORT_ORDER_NAMES};
 use super::units::{bytes, millis, number, rate, short};
 use crate::report::FULL_SHARE;
 
-const ROWS: usize = 20;
+const TABLE_ROWS_MAX: usize = 20;
 
 pub(super) fn sections(view: &View<'_>) -> Markup {
     let parts = Vec::from_iter(view.answers().filter_map(|(_, report)| report.busiest.clone()));
     let has_figures = !parts.is_empty();
-    let busiest = Busiest::sum(parts).select(Selection { order: view.query.order, rows: ROWS });
+    let busiest = Busiest::sum(parts).select(Selection { order: view.query.order, rows: TABLE_ROWS_MAX });
     let lacking = Vec::from_iter(view.answers().filter(|(_, report)| report.busiest.is_none()).map(|(id, _)| id));
     html! {
         @if !lacking.is_empty() {
@@ -25,29 +25,36 @@ pub(super) fn sections(view: &View<'_>) -> Markup {
                 "This page lacks the load of broker " (ids(&lacking)) ": it runs an earlier build, is starting, or has a blocked shard."
             }
         }
-        @if has_figures { (clients(view, &busiest)) (topics(&busiest.topics)) (shards(&busiest.shards)) }
+        @if has_figures {
+            (clients_table(view, &busiest))
+            (topics_table(&busiest.topics))
+            (shards_table(&busiest.shards))
+        }
         @if !view.config.security.admin_asks_password {
             p .note { "The page shows users only if " code { "admin.authentication" } " is set. Run " code { "chronik top" } "." }
         }
     }
 }
 
-fn clients(view: &View<'_>, busiest: &Busiest) -> Markup {
+fn clients_table(view: &View<'_>, busiest: &Busiest) -> Markup {
     let shows_users = view.config.security.admin_asks_password;
     let rows = busiest.clients.iter().map(|ClientRates { client, usage }| {
         html! {
             td .name { @if let Some(id) = &client.client_id { bdi { (id) } } @else { em { "other ids" } } }
             @if shows_users { td .name { bdi { (client.user.as_deref().unwrap_or(DASH)) } } }
             td { (client.address) }
-            (figures(usage))
+            (usage_cells(usage))
         }
     });
     let others = (busiest.other_clients != Usage::default()).then(|| {
-        html! { td colspan=(2 + usize::from(shows_users)) { em { "all other clients" } } (figures(&busiest.other_clients)) }
+        html! {
+            td colspan=(2 + usize::from(shows_users)) { em { "all other clients" } }
+            (usage_cells(&busiest.other_clients))
+        }
     });
     let note = html! {
         "in the last " (busiest.seconds.round()) " s"
-        span .choice { "by " @for (order, name) in ORDERS {
+        span .choice { "by " @for (order, name) in SORT_ORDER_NAMES {
             @let link = PageQuery { order, ..view.query.clone() }.link(0);
             a href=(link) aria-current=[(order == view.query.order).then_some("true")] { (name) }
         } }
@@ -67,12 +74,12 @@ fn clients(view: &View<'_>, busiest: &Busiest) -> Markup {
     table("clients", "Busiest clients", &note, &columns, rows.chain(others))
 }
 
-fn figures(usage: &Usage) -> Markup {
+fn usage_cells(usage: &Usage) -> Markup {
     html! {
         (figure(Some(rate(usage.produced_bytes))))
         (figure(Some(rate(usage.consumed_bytes))))
-        (frequency(usage.produced_records + usage.consumed_records))
-        (frequency(usage.requests))
+        (per_second_cell(usage.produced_records + usage.consumed_records))
+        (per_second_cell(usage.requests))
         (figure(usage.batch_bytes().map(bytes)))
         td .number {
             @if usage.throttled_seconds > 0.0 { (badge("warning", &(millis(usage.throttled_seconds * 1e3) + "/s"))) } @else { (DASH) }
@@ -80,33 +87,33 @@ fn figures(usage: &Usage) -> Markup {
     }
 }
 
-fn frequency(per_second: f64) -> Markup {
+fn per_second_cell(per_second: f64) -> Markup {
     figure(Some(if per_second < 10.0 { short((per_second * 10.0).round() / 10.0) } else { number(per_second.round()) }))
 }
 
-fn topics(topics: &[TopicRates]) -> Markup {
+fn topics_table(topics: &[TopicRates]) -> Markup {
     let rows = topics.iter().map(|it| {
         html! {
             (topic_link(&it.topic, &it.topic))
             (figure(Some(rate(it.produced_bytes))))
             (figure(Some(rate(it.consumed_bytes))))
-            (frequency(it.produced_records))
+            (per_second_cell(it.produced_records))
         }
     });
     table("topics", "Busiest topics", &html! {}, &["Topic", ">Produced", ">Consumed", ">New records/s"], rows)
 }
 
-fn shards(shards: &[ShardRates]) -> Markup {
+fn shards_table(shards: &[ShardRates]) -> Markup {
     let rows = shards.iter().map(|it| {
         html! {
             (broker_link(BrokerId(it.broker)))
             td { (it.shard) }
             td { (bar(it.working, it.working >= FULL_SHARE)) }
-            (cpu_wait(it.waiting))
+            (cpu_wait_cell(it.waiting))
             (figure(Some(number(it.connections))))
             (figure(Some(rate(it.produced_bytes))))
             (figure(Some(rate(it.consumed_bytes))))
-            (p99(it.produce_p99_ms))
+            (p99_cell(it.produce_p99_ms))
         }
     });
     let columns = ["Broker", "Shard", "Load", ">CPU wait", ">Connections", ">Produced", ">Consumed", ">p99"];

@@ -47,7 +47,7 @@ pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
         title: "Produce latency",
         note: html! {
             (units::millis(stages_ms(&now).iter().sum())) " on average"
-            @if let Some(ms) = joint_p99_ms(view) { ", recent p99 ≤ " (units::millis(ms)) }
+            @if let Some(ms) = combined_produce_p99_ms(view) { ", recent p99 ≤ " (units::millis(ms)) }
         },
         step: throughput.step,
         scale: charts::MILLISECONDS,
@@ -61,7 +61,7 @@ pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
 
 /// The 99th percentile of the produce latency over all brokers in the chart. `None` if one of them does not report its
 /// latencies.
-fn joint_p99_ms(view: &View<'_>) -> Option<f64> {
+fn combined_produce_p99_ms(view: &View<'_>) -> Option<f64> {
     let mut sum = Times::default();
     for (_, report) in view.answers().filter(|(broker, _)| brokers::is_shown(view, *broker)) {
         sum.add(report.produce_times.as_ref()?);

@@ -35,7 +35,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
         let number = view.rows.counts[state as usize];
         found.extend((number > 0).then(|| kind.found(format!("{} {what}", count(number, "partition")))));
     }
-    found.extend(of_min_isr(view.image, &Running::of(view.config, view.image, view.me).broker()));
+    found.extend(high_min_isr_trouble(view.image, &Running::of(view.config, view.image, view.me).broker()));
     found.extend(of_deleted_topics(view.image));
     found.extend(of_copies(view.image));
     found.extend(of_throttles(view.image));
@@ -50,10 +50,10 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found
 }
 
-/// Returns a notice if `min.insync.replicas` makes writes to some topic need all of its replicas. A minimum of 2 is not
-/// reported: it is the default, and the least that keeps a second copy. Nor is a topic with a single replica, which has
-/// none to spare with any value.
-fn of_min_isr(image: &Image, config: &BrokerConfig) -> Option<Trouble> {
+/// Returns a notice if `min.insync.replicas` is so high that writes to some topic need all of its replicas. A value of
+/// 2 is never reported, because it is the default, and the lowest value that keeps each record on two brokers. A topic
+/// with a single replica is not reported either, because no value would let it lose a replica.
+fn high_min_isr_trouble(image: &Image, config: &BrokerConfig) -> Option<Trouble> {
     let needs_all = |topic: &Topic| {
         let minimum = effective(&topic.configs, config).min_insync_replicas;
         minimum > 2 && topic.partitions.values().any(|it| (2..=minimum).contains(&it.established().len()))
@@ -183,8 +183,9 @@ mod tests {
 
     #[test]
     fn a_minimum_that_needs_every_replica_is_noted() {
-        let is_noted =
-            |minimum| of_min_isr(&image_with_min_isr(&[1, 2, 3], minimum), &BrokerConfig::default()).is_some();
+        let is_noted = |minimum| {
+            high_min_isr_trouble(&image_with_min_isr(&[1, 2, 3], minimum), &BrokerConfig::default()).is_some()
+        };
         assert_eq!([2, 3, 4].map(is_noted), [false, true, true]);
     }
 }

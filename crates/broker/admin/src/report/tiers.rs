@@ -59,7 +59,7 @@ pub(super) fn of_broker(me: i32, metrics: &Metrics) -> Option<Trouble> {
     Some(Kind::StoreFailing.trouble(format!("Broker {me} cannot maintain the store"), &remedy))
 }
 
-pub(super) fn of_purged_topics(metrics: &Metrics) -> Option<Trouble> {
+pub(super) fn leftover_objects_trouble(metrics: &Metrics) -> Option<Trouble> {
     let remedy = metrics.shards.first()?.inherited_leftovers.get()?;
     let what = "The objects of a deleted topic stay in the store, because an earlier cluster has written them";
     Some(Kind::StoreInherited.trouble(what.to_owned(), &remedy))

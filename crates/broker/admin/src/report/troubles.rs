@@ -8,7 +8,7 @@ use runtime::Rt;
 
 use super::{Report, copies, tiers};
 use crate::history::Sample;
-use crate::load::saturation::BUSY_SHARE;
+use crate::load::saturation::SATURATED_TIME_FRACTION;
 use crate::load::window::LoadWindow;
 use crate::page::units::{self, count};
 
@@ -36,7 +36,8 @@ pub(super) fn find(
     let sum = |gauge: fn(&ShardMetrics) -> &Gauge| metrics.shards.iter().map(|it| gauge(it).get()).sum::<i64>();
     let stored: i64 = lists.partitions().map(|it| it.counters.size.get()).sum();
     for disk in &report.disks {
-        let (name, share) = (format!("{} on broker {me}", disk.path), units::percent(disk.used_share()));
+        let name = format!("{} on broker {me}", disk.path);
+        let share = units::percent(disk.used_share());
         let kind = if disk.refuses { Kind::DiskRefusing } else { Kind::DiskFilling };
         let make_room = match stored < (disk.size - disk.free) / 2 {
             true => &format!(
@@ -86,9 +87,9 @@ pub(super) fn find(
         let what = format!("Broker {me} has set aside {} whose records may exist nowhere else", count(aside, "log"));
         found.push(Kind::SetAside.found(what));
     }
-    if let Some(beside_idle) = window.saturation(crate::now()) {
+    if let Some(beside_idle) = window.saturation_trouble(crate::now()) {
         found.push(beside_idle);
-    } else if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= BUSY_SHARE).count() {
+    } else if let busy @ 1.. = report.shards.iter().filter(|shard| shard.busy >= SATURATED_TIME_FRACTION).count() {
         let what =
             format!("Broker {me} has no processor time left on {busy} of {}", count(report.shards.len(), "shard"));
         found.push(Kind::ShardSaturated.found(what));
@@ -111,7 +112,7 @@ pub(super) fn find(
     for (name, _) in budgets.iter().filter(|(_, is_full)| *is_full) {
         found.push(Kind::MemoryBudget.found(format!("Broker {me} has little memory left for {name}")));
     }
-    // The locks of share groups get three quarters of this budget.
+    // Share consumers get fewer records once three quarters of this budget are used, so warn as that level nears.
     if is_any_full(|it| [&it.queue_memory, &it.queue_memory_max]) {
         found.push(Kind::MemoryBudget.trouble(
             format!("Broker {me} has little memory left for share groups"),
@@ -144,7 +145,7 @@ pub(super) fn find(
     }
     found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
     found.extend(tiers::of_broker(me, metrics));
-    found.extend(tiers::of_purged_topics(metrics));
+    found.extend(tiers::leftover_objects_trouble(metrics));
     found.extend(of_late_transactions(me, lists));
     found.extend(copies::trouble(me, lists.partitions()));
     found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));

@@ -114,7 +114,7 @@ impl Leaders {
             && !leader.replica_status().is_asynchronous(stream.broker)
         {
             for appended in leader.replica_status().appended_between(had, has) {
-                self.cx.metrics.replicated(stream.broker, now.since(appended));
+                self.cx.metrics.observe_replication_lag(stream.broker, now.since(appended));
             }
         }
         stream.on_ack(id, ack.session, ack.flushed_end_offset, leader.offsets().log_end().0);
