@@ -20,7 +20,7 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{Config, INVALID_ID, RawNode, ReadState, SnapshotStatus, StateRole};
 
 use self::controller_state::ControllerState;
-use self::copy_state::CopyState;
+use self::copy_state::RestoreState;
 use self::member_statuses::MemberStatuses;
 use self::submit::Waiting;
 use super::write::Job;
@@ -74,9 +74,10 @@ pub(super) struct Machine {
     builds: BTreeMap<BrokerId, Build>,
     /// The memory of each broker, according to its latest report.
     memory_bytes: BTreeMap<BrokerId, u64>,
-    copy_state: CopyState,
-    /// Whether the operator has told this node, a restored copy, not to wait for the voters that do not run.
-    has_lost_voters: bool,
+    restore_state: RestoreState,
+    /// Whether the operator has told this node, which was restored from a backup, not to wait for the voters that do
+    /// not run.
+    skips_lost_voters: bool,
     statuses: MemberStatuses,
     /// The number of ticks since this node last knew a leader.
     leaderless_ticks: usize,
@@ -171,8 +172,8 @@ impl Machine {
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
-            copy_state: CopyState::at_start(origin, options.has_peer_listener),
-            has_lost_voters: origin == Origin::CopyWithLostVoters,
+            restore_state: RestoreState::at_start(origin, options.has_peer_listener),
+            skips_lost_voters: origin == Origin::CopyWithLostVoters,
             statuses: MemberStatuses::default(),
             leaderless_ticks: 0,
             writing: Writing::default(),
@@ -232,7 +233,7 @@ impl Machine {
         if !self.admits(&message) {
             return;
         }
-        if let Err(fault) = self.adjust_message(&mut message) {
+        if let Err(fault) = self.adjust_for_lost_entries(&mut message) {
             self.fault = Some(fault);
             return;
         }

@@ -19,7 +19,7 @@ impl Machine {
     ///
     /// # Errors
     /// The leader has lost committed entries. The message must be dropped, and the node must stop.
-    pub(super) fn adjust_message(&mut self, message: &mut Message) -> Result<(), String> {
+    pub(super) fn adjust_for_lost_entries(&mut self, message: &mut Message) -> Result<(), String> {
         if message.term < self.raw.raft.term {
             return Ok(());
         }

@@ -100,7 +100,7 @@ impl Machine {
         if self.proposed.level() >= level::HISTORIES
             && self.proposed.history().latest_term_id() != Some(id)
             && (self.proposed.members().nth(1).is_some()
-                || self.copy_state.is_member_copy()
+                || self.restore_state.is_restored_member()
                 || self.proposed.may_use_store())
         {
             // If raft does not accept the proposal now, it is repeated before the next one.

@@ -29,7 +29,7 @@ use model::BrokerId;
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, StateRole};
 
-use super::copy_state::CopyState;
+use super::copy_state::RestoreState;
 use super::{ELECTION_TICKS, Machine};
 use crate::peer::status::{EntryId, NodeStatus, StatusKey};
 
@@ -51,7 +51,7 @@ impl Machine {
             last: self.last_entry(),
             applied: EntryId { term: raft.raft_log.term(index).unwrap_or(0), index },
             history: self.image.history().clone(),
-            is_copy: self.copy_state.is_member_copy(),
+            is_copy: self.restore_state.is_restored_member(),
             has_controller: self.is_caught_up(),
             serving: self.image.voters().values().filter_map(serving).collect(),
             voters: self.image.voters().values().map(|voter| (voter.raft_id, voter.node_id.0)).collect(),
@@ -62,7 +62,7 @@ impl Machine {
         StatusKey {
             history: (self.image.history().id, self.image.version() / History::REACH),
             term_id: self.image.history().latest_term_id(),
-            is_copy: self.copy_state.is_member_copy(),
+            is_copy: self.restore_state.is_restored_member(),
             voters: self.image.voters().keys().copied().fold(0, u64::wrapping_add),
         }
     }
@@ -73,13 +73,15 @@ impl Machine {
             && status.relation_to(&self.image) == HistoryRelation::Same
         {
             let is_forgotten = |registration: &u64| *registration > self.last_entry().index;
-            if !self.copy_state.is_member_copy() && status.serving.get(&self.me.raft_id).is_some_and(is_forgotten) {
+            if !self.restore_state.is_restored_member()
+                && status.serving.get(&self.me.raft_id).is_some_and(is_forgotten)
+            {
                 tracing::warn!(
                     "metadata: this data directory is a copy: the broker has run with a newer one. See docs/operate/rare-cases.md#metadata-after-a-restore"
                 );
-                self.copy_state.on_forgotten_registration();
+                self.restore_state.on_forgotten_registration();
             }
-            if self.copy_state.is_member_copy() && status.term > self.raw.raft.term {
+            if self.restore_state.is_restored_member() && status.term > self.raw.raft.term {
                 self.raw.raft.become_follower(status.term, INVALID_ID);
                 self.set_election_timeout();
             }
@@ -94,26 +96,27 @@ impl Machine {
         if status.is_none_or(|status| status.relation_to(&self.image) == HistoryRelation::Same) {
             return true;
         }
-        let disowning_count = self.statuses.add_disowning(raft_id);
+        let excluding_count = self.statuses.note_excludes_us(raft_id);
         self.review_statuses();
-        disowning_count > 1
+        excluding_count > 1
     }
 
     pub(in crate::node) fn forget_disowning(&mut self, raft_id: u64) {
-        if self.statuses.remove_disowning(raft_id) {
+        if self.statuses.clear_excludes_us(raft_id) {
             self.review_statuses();
         }
     }
 
-    /// Ends this node's time as a copy. Call this once this process's registration is applied: every entry that an
-    /// earlier process has acknowledged is then applied too.
+    /// Lifts the limits on voting and on answering leaders that apply after a restore from a backup. Call this once the
+    /// broker registration of this process is applied. The node has then also applied every entry that it may have
+    /// acknowledged before the restore.
     pub(in crate::node) fn on_registered(&mut self) {
-        self.copy_state.on_registered();
+        self.restore_state.on_registered();
     }
 
     /// The brokers that may be voters, and for which this node waits before it takes part in an election.
     pub(in crate::node) fn awaited_voters(&self) -> Vec<BrokerId> {
-        if !self.copy_state.is_member_copy() || self.has_lost_voters {
+        if !self.restore_state.is_restored_member() || self.skips_lost_voters {
             return Vec::new();
         }
         let voters = self.image.voters();
@@ -124,60 +127,62 @@ impl Machine {
         } else if self.intact_voters() < voters.len().div_ceil(2) {
             voters.values().for_each(&mut wait_for);
         }
-        for (_, status) in self.statuses.all_of_same_history(&self.image) {
+        for (_, status) in self.statuses.statuses_with_same_history(&self.image) {
             if status.applied.index > self.image.version() && !status.voters.keys().eq(voters.keys()) {
                 awaited.extend(status.voters.iter().map(|(raft_id, node)| (*raft_id, BrokerId(*node))));
             }
         }
         awaited.retain(|raft_id, _| {
-            *raft_id != self.me.raft_id && self.statuses.of_same_history(*raft_id, &self.image).is_none()
+            *raft_id != self.me.raft_id && self.statuses.status_if_same_history(*raft_id, &self.image).is_none()
         });
         awaited.into_values().collect()
     }
 
-    /// Whether raft must not tick, because this node is a copy that would elect itself too early. An only voter needs
-    /// no message to be elected, so [`Self::admits`] cannot hold it back.
+    /// Whether raft's timer must be held, because this node was restored from a backup, believes that it is the only
+    /// voter, and would elect itself before it has heard from other members. An only voter needs no message to be
+    /// elected, so withholding messages in [`Self::admits`] cannot stop it.
     pub(super) fn must_not_campaign(&self) -> bool {
         let may_campaign = self.raw.raft.state != StateRole::Leader && self.image.is_only_voter(self.me.raft_id);
         let has_listened = self.leaderless_ticks >= LEADERLESS_TICKS_MIN;
-        self.copy_state.is_member_copy() && may_campaign && !(has_listened && self.may_elect(self.last_entry()))
+        self.restore_state.is_restored_member() && may_campaign && !(has_listened && self.may_elect(self.last_entry()))
     }
 
     /// Whether this node is the only member, and cannot have forgotten others.
     pub(in crate::node) fn is_surely_alone(&self) -> bool {
-        self.is_alone() && !self.copy_state.is_member_copy()
+        self.is_alone() && !self.restore_state.is_restored_member()
     }
 
     /// The observers that have applied an entry which every connected voter lacks. They block all elections.
     pub(in crate::node) fn observers_ahead(&self) -> Vec<BrokerId> {
         let of_voters = self
             .other_voters()
-            .filter_map(|voter| Some(self.statuses.of_same_history(voter.raft_id, &self.image)?.last));
+            .filter_map(|voter| Some(self.statuses.status_if_same_history(voter.raft_id, &self.image)?.last));
         let newest = of_voters.fold(self.last_entry(), EntryId::max);
-        let ahead = self.statuses.all_of_same_history(&self.image).filter(|(_, status)| status.applied > newest);
+        let ahead = self.statuses.statuses_with_same_history(&self.image).filter(|(_, status)| status.applied > newest);
         ahead.filter_map(|(raft_id, _)| Some(self.image.member(raft_id)?.node_id)).collect()
     }
 
-    /// The change that marks the metadata as restored, if this node is a copy and no intact voter is connected. Only
-    /// copies can then have elected it, and their originals may still be running elsewhere.
+    /// The metadata change that records a restore, if this node was restored from a backup and every connected voter
+    /// was too. Only restored voters can then have elected this node, and the brokers from which the backups were taken
+    /// may still be running elsewhere.
     pub(super) fn restore_action(&self, id: u64) -> Option<Action> {
         // A broker with an empty directory has no history, and no records either.
         let is_any_intact = self
             .statuses
-            .all_of_same_history(&self.image)
+            .statuses_with_same_history(&self.image)
             .any(|(_, it)| !it.is_copy && it.history.latest_term_id().is_some());
         let action = if is_any_intact { Action::MarkVotersRestored(id) } else { Action::MarkRestored(id) };
-        match self.copy_state {
-            CopyState::Intact(_) => None,
-            CopyState::MemberCopy(_) => (self.intact_voters() == 0).then_some(action),
-            CopyState::StandaloneCopy => Some(action),
+        match self.restore_state {
+            RestoreState::Intact(_) => None,
+            RestoreState::RestoredMember(_) => (self.intact_voters() == 0).then_some(action),
+            RestoreState::RestoredStandalone => Some(action),
         }
     }
 
     /// Whether raft may see the message.
     pub(super) fn admits(&mut self, message: &Message) -> bool {
-        let accepts_successor = self.accepts_successor()(message.from);
-        if self.statuses.has_conflicting_history(message.from, &self.image, accepts_successor) {
+        let accepts_recovered_metadata = self.accepts_recovered_metadata()(message.from);
+        if self.statuses.has_conflicting_history(message.from, &self.image, accepts_recovered_metadata) {
             return false;
         }
         if self.rules.injected.vote_after_restore {
@@ -185,8 +190,8 @@ impl Machine {
         }
         let candidate = EntryId { term: message.log_term, index: message.index };
         match message.get_msg_type() {
-            // Raft itself refuses a candidate whose log is behind this node's, and the refusal tells the candidate the
-            // term.
+            // A request from a candidate whose log is behind this node's is safe to pass on: raft refuses the vote, and
+            // the refusal tells the candidate the current term.
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote if candidate < self.last_entry() => true,
             MessageType::MsgRequestPreVote => self.may_elect(candidate),
             MessageType::MsgRequestVote => self.may_elect(candidate) && !self.may_have_voted_in(message.term),
@@ -199,26 +204,27 @@ impl Machine {
         }
     }
 
-    /// Whether raft may see this append, heartbeat or snapshot from a leader.
+    /// Whether this append, heartbeat or snapshot from a leader may be passed to raft. A node restored from a backup
+    /// withholds them until it knows that the leader has not been deposed.
     fn may_follow(&mut self, message: &Message) -> bool {
-        if self.copy_state.may_answer_leader() || message.term < self.raw.raft.term {
+        if self.restore_state.may_answer_leader() || message.term < self.raw.raft.term {
             return true;
         }
         // A heartbeat with a context may be for a read, and then says nothing about the leader's ticks.
         let is_tick_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat && message.context.is_empty();
         let awaits_voters = !self.awaited_voters().is_empty();
-        self.copy_state.on_leader_message(message.term, is_tick_heartbeat, awaits_voters);
-        self.copy_state.may_answer_leader()
+        self.restore_state.on_leader_message(message.term, is_tick_heartbeat, awaits_voters);
+        self.restore_state.may_answer_leader()
     }
 
     /// Logs each member whose metadata has begun to conflict with this node's, and sets `fault` if this node must stop.
     /// Call this whenever the image or a status has changed.
     pub(super) fn review_statuses(&mut self) {
-        let accepts_successor = self.accepts_successor();
-        for raft_id in self.statuses.update_conflicts(&self.image, accepts_successor) {
+        let accepts_recovered_metadata = self.accepts_recovered_metadata();
+        for raft_id in self.statuses.update_conflicts(&self.image, accepts_recovered_metadata) {
             self.report_conflict(raft_id);
         }
-        let has_diverged = |raft_id| self.statuses.relation_of(raft_id, &self.image) == HistoryRelation::Diverged;
+        let has_diverged = |raft_id| self.statuses.history_relation(raft_id, &self.image) == HistoryRelation::Diverged;
         let diverged = self.other_voters().filter(|voter| has_diverged(voter.raft_id)).count();
         if diverged > self.image.voters().len() / 2 || has_diverged(self.raw.raft.leader_id) {
             self.fault = Some(
@@ -231,13 +237,13 @@ impl Machine {
 
     fn report_conflict(&self, raft_id: u64) {
         let broker = self.image.member(raft_id).map_or("a new member".into(), |it| format!("broker {}", it.node_id.0));
-        if self.statuses.is_disowning(raft_id) {
+        if self.statuses.excludes_us(raft_id) {
             tracing::error!(
                 "metadata: {broker} runs with metadata from `recover-metadata`, in which this broker is \
                  no longer a member. This broker elects no controller while that one runs: stop one of the two \
                  (see docs/operate/rare-cases.md#resetting-a-brokers-metadata)"
             );
-        } else if self.statuses.relation_of(raft_id, &self.image) == HistoryRelation::Diverged {
+        } else if self.statuses.history_relation(raft_id, &self.image) == HistoryRelation::Diverged {
             tracing::error!(
                 "metadata: {broker} has other metadata than this one, and is ignored; see docs/operate/rare-cases.md#metadata-after-a-restore"
             );
@@ -249,9 +255,9 @@ impl Machine {
         }
     }
 
-    /// Returns a test of whether this node would give up its metadata for the result of a `recover-metadata` on a given
-    /// member. It does so if that member is its leader already, or if it has found no leader for a while.
-    fn accepts_successor(&self) -> impl Fn(u64) -> bool + use<> {
+    /// Returns a predicate over raft ids: whether this node would replace its metadata with what `recover-metadata` has
+    /// produced on that member. It would if that member is its leader already, or if it has had no leader for a while.
+    fn accepts_recovered_metadata(&self) -> impl Fn(u64) -> bool + use<> {
         let leader_id = self.raw.raft.leader_id;
         let is_leaderless = self.leaderless_ticks >= LEADERLESS_TICKS_MIN;
         move |raft_id| raft_id == leader_id || is_leaderless
@@ -260,25 +266,28 @@ impl Machine {
     /// Whether this node may help to elect a candidate whose log ends with the entry `last`.
     fn may_elect(&self, last: EntryId) -> bool {
         let is_behind = |(raft_id, status): (u64, &NodeStatus)| {
-            // A copy may have acknowledged, and then forgotten, any entry in another voter's log.
-            let may_be_ours = self.copy_state.is_member_copy() && self.image.voters().contains_key(&raft_id);
+            // A node restored from a backup may have acknowledged any entry in another voter's log, and then forgotten
+            // it. So the candidate must have all entries of that voter, and not only the applied ones.
+            let may_be_ours = self.restore_state.is_restored_member() && self.image.voters().contains_key(&raft_id);
             last < if may_be_ours { status.last } else { status.applied }
         };
-        self.statuses.disowning_members(&self.image).next().is_none()
+        self.statuses.members_excluding_us(&self.image).next().is_none()
             && self.awaited_voters().is_empty()
-            && !self.statuses.all_of_same_history(&self.image).any(is_behind)
+            && !self.statuses.statuses_with_same_history(&self.image).any(is_behind)
     }
 
-    /// Whether this node is a copy that may have cast a vote in `term`, and forgotten it.
+    /// Whether this node was restored from a backup, and may have cast a vote in `term` that it has forgotten.
     fn may_have_voted_in(&self, term: u64) -> bool {
-        self.copy_state.is_member_copy()
-            && self.statuses.all_of_same_history(&self.image).any(|(_, status)| status.term >= term)
+        self.restore_state.is_restored_member()
+            && self.statuses.statuses_with_same_history(&self.image).any(|(_, status)| status.term >= term)
     }
 
     /// The number of other voters that are connected, and are no copies.
     fn intact_voters(&self) -> usize {
         self.other_voters()
-            .filter(|voter| self.statuses.of_same_history(voter.raft_id, &self.image).is_some_and(|it| !it.is_copy))
+            .filter(|voter| {
+                self.statuses.status_if_same_history(voter.raft_id, &self.image).is_some_and(|it| !it.is_copy)
+            })
             .count()
     }
 
