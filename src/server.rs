@@ -87,7 +87,8 @@ pub fn run(mut config: Config) -> ExitCode {
     }
     data_dirs::keep_private(&config.process);
     let shards = config.process.shards;
-    let (topology, memory_mib) = (Topology::of_this_process(), Rt::Ring.memory_bytes() >> 20);
+    let topology = Topology::of_this_process();
+    let memory_mib = Rt::Ring.memory_bytes() >> 20;
     tracing::info!("{topology}, memory: {memory_mib} MiB; {}", config.process.placement);
     if let Err(host) = config.resolve_hosts(|host| Some((host, 0).to_socket_addrs().ok()?.next()?.ip())) {
         return fail(&format!("listeners: {host} has no address; give an IP address, or no host for all interfaces"));
@@ -95,13 +96,14 @@ pub fn run(mut config: Config) -> ExitCode {
     fit_memory(&mut config);
     config.process.cluster.iter().filter_map(|cluster| cluster.dns_server).for_each(net::dns::use_server);
     let (stop, stop_flag) = runtime::stop_pair();
-    let (metrics, random) = (Arc::new(Metrics::new(shards)), std::array::from_fn(|_| Rt::Ring.random_u64() as u8));
+    let metrics = Arc::new(Metrics::new(shards));
+    let random = std::array::from_fn(|_| Rt::Ring.random_u64() as u8);
     let security = match Security::start(&config, &metrics.security, random) {
         Ok(security) => security,
         Err(reason) => return fail(&reason),
     };
     if let Err(error) = start_login_threads(&config) {
-        return fail(&no_thread(&error));
+        return fail(&spawn_error_message(&error));
     }
     let open = |url| RealStore::open(url, &remote_store::Options::from_environment());
     let store = match config.process.remote_storage.as_ref().map(open).transpose() {
@@ -128,9 +130,9 @@ pub fn run(mut config: Config) -> ExitCode {
         Ok(admin) => admin,
         Err(error) => return fail(&error.to_string()),
     };
-    let has_begun_to_stop = match start_watchdog() {
+    let has_begun_to_stop = match start_shutdown_watchdog() {
         Ok(sender) => sender,
-        Err(error) => return fail(&no_thread(&error)),
+        Err(error) => return fail(&spawn_error_message(&error)),
     };
     let executors = match runtime::start(executors(&setup, store), &setup.config.executor_options()) {
         Ok(executors) => executors,
@@ -144,14 +146,14 @@ pub fn run(mut config: Config) -> ExitCode {
     setup.config.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let signal = runtime::wait_for_stop_signal();
     tracing::info!("{signal:?}: stopping");
-    let stop_begun = Instant::now();
+    let shutdown_begun_at = Instant::now();
     stop.raise();
     let _watchdog_runs = has_begun_to_stop.send(());
     executors.join();
     admin.stop();
     setup.security.audit.iter().for_each(|audit| audit.flush());
     let data_dirs = setup.config.process.data_dirs().cloned().collect();
-    file_times::advance(data_dirs, STOP_TIME_MAX.saturating_sub(stop_begun.elapsed()) * 3 / 4);
+    file_times::advance(data_dirs, STOP_TIME_MAX.saturating_sub(shutdown_begun_at.elapsed()) * 3 / 4);
     tracing::info!("stopped");
     ExitCode::SUCCESS
 }
@@ -159,7 +161,7 @@ pub fn run(mut config: Config) -> ExitCode {
 /// Starts a thread that ends the process [`STOP_TIME_MAX`] after a message on the returned channel. It is started
 /// before the executors, because their workers may use up the limit on threads.
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]
-fn start_watchdog() -> std::io::Result<mpsc::Sender<()>> {
+fn start_shutdown_watchdog() -> std::io::Result<mpsc::Sender<()>> {
     let (sender, stop) = mpsc::channel();
     runtime::spawn_unpinned("watchdog", move || {
         if stop.recv().is_ok() {
@@ -181,7 +183,7 @@ fn start_login_threads(config: &Config) -> std::io::Result<()> {
     Ok(())
 }
 
-fn no_thread(error: &std::io::Error) -> String {
+fn spawn_error_message(error: &std::io::Error) -> String {
     format!("cannot start a thread: {error}. Raise the limit on tasks: `ulimit -u`, or `TasksMax` in a systemd unit")
 }
 

@@ -48,7 +48,7 @@ pub struct Check {
     client_certificates: Vec<PathBuf>,
     tests_disks: bool,
     as_json: bool,
-    as_script: bool,
+    prints_fix_script: bool,
 }
 
 impl Check {
@@ -60,7 +60,7 @@ impl Check {
             client_certificates: client_certificates.map(PathBuf::from).collect(),
             tests_disks: !matches.get_flag("no-disk-test"),
             as_json: matches.get_flag("json"),
-            as_script: matches.get_flag("script"),
+            prints_fix_script: matches.get_flag("script"),
         }
     }
 
@@ -68,8 +68,8 @@ impl Check {
         let facts = gather::all(&self);
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        match self.as_script {
-            true => operator::print(&report.script(), false),
+        match self.prints_fix_script {
+            true => operator::print(&report.fix_script(), false),
             false => operator::print(&report, self.as_json),
         }
         operator::exit_code("chronik-server", Ok(operator::Verdict::fine_if(report.failures == 0)))

@@ -69,7 +69,7 @@ impl Directories {
     /// The space for which no records are deleted. `None` while that is unknown, or a purge is about to free some.
     async fn exempt_bytes(&self, mesh: &Mesh, dir: &Directory, image: &Image) -> Option<u64> {
         let hidden = self.hidden_in(mesh, dir, image).await.filter(|hidden| hidden.in_the_way.is_empty())?;
-        let mut bytes = dir.aside_bytes.get() + hidden.kept_bytes?;
+        let mut bytes = dir.aside_bytes.get() + hidden.unpurged_bytes?;
         for topic in image.listed_topics().filter(|topic| is_kept_as_adopted(topic)) {
             bytes += size_of_files(dir.working()?, topic, 0).await?;
         }

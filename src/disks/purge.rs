@@ -17,7 +17,7 @@ use metadata::request::PurgeTopics;
 use model::TopicId;
 
 use super::limit::Usage;
-use super::sizes::Sizes;
+use super::sizes::TopicSizes;
 use super::{Directories, Directory};
 
 /// Keeps a request small, however many topics are due.
@@ -96,24 +96,24 @@ impl Directories {
 #[derive(Default)]
 pub(super) struct Hidden {
     pub(super) in_the_way: Vec<TopicId>,
-    /// The space that the deleted topics which may stay take. `None` if that is unknown.
-    pub(super) kept_bytes: Option<u64>,
+    /// The disk space taken by the deleted topics that need not be purged yet. `None` if that is unknown.
+    pub(super) unpurged_bytes: Option<u64>,
 }
 
 impl Hidden {
     /// Decides which deleted topics must be purged for space. It keeps the smallest ones, and counts only the space
     /// that a topic is known to take.
-    fn of(mut sizes: Sizes, free_bytes: u64) -> Hidden {
+    fn of(mut sizes: TopicSizes, free_bytes: u64) -> Hidden {
         let mut in_the_way = Vec::new();
-        let mut kept_bytes = 0;
-        sizes.of_topics.sort_unstable();
-        for (bytes, id) in sizes.of_topics {
-            match fit(kept_bytes + bytes, free_bytes) {
-                true => kept_bytes += bytes,
+        let mut unpurged_bytes = 0;
+        sizes.bytes_and_topics.sort_unstable();
+        for (bytes, id) in sizes.bytes_and_topics {
+            match fit(unpurged_bytes + bytes, free_bytes) {
+                true => unpurged_bytes += bytes,
                 false => in_the_way.push(id),
             }
         }
-        Hidden { in_the_way, kept_bytes: (!sizes.is_partial).then_some(kept_bytes) }
+        Hidden { in_the_way, unpurged_bytes: (!sizes.has_unmeasured_replica).then_some(unpurged_bytes) }
     }
 }
 
@@ -137,7 +137,10 @@ mod tests {
     fn the_smallest_topics_stay_while_their_purge_would_be_no_help() {
         let sizes = || [6, 5, 0].into_iter().zip((0..).map(|it| TopicId(Uuid::from_u128(it))));
         let purged = |free_bytes| {
-            let hidden = Hidden::of(Sizes { of_topics: sizes().collect(), is_partial: false }, free_bytes);
+            let hidden = Hidden::of(
+                TopicSizes { bytes_and_topics: sizes().collect(), has_unmeasured_replica: false },
+                free_bytes,
+            );
             Vec::from_iter(hidden.in_the_way.iter().map(|id| id.0.as_u128()))
         };
         assert_eq!([1200, 1000, 0].map(purged), [&[][..], &[0], &[2, 1, 0]]);

@@ -36,7 +36,7 @@ impl Recovered {
     }
 
     /// The directory, for a shard that has no partitions in it.
-    pub(crate) fn empty_start(&self, drive: Arc<Drive>) -> DirectoryStart {
+    pub(crate) fn start_without_partitions(&self, drive: Arc<Drive>) -> DirectoryStart {
         DirectoryStart {
             path: self.data_dir.path().to_owned(),
             identity: self.data_dir.identity().clone(),

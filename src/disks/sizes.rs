@@ -17,11 +17,11 @@ use storage::disk::DiskErrorReason;
 use super::{Directories, Directory};
 
 #[derive(Default)]
-pub(super) struct Sizes {
+pub(super) struct TopicSizes {
     /// The space that each topic is known to take.
-    pub(super) of_topics: Vec<(u64, TopicId)>,
+    pub(super) bytes_and_topics: Vec<(u64, TopicId)>,
     /// Whether some replica's directory could not be listed, so that its topic may take more space than is known.
-    pub(super) is_partial: bool,
+    pub(super) has_unmeasured_replica: bool,
 }
 
 impl Directories {
@@ -31,11 +31,11 @@ impl Directories {
         mesh: &Mesh,
         dir: &Directory,
         topics: impl Iterator<Item = &Topic>,
-    ) -> Option<Sizes> {
+    ) -> Option<TopicSizes> {
         let mut topics = Vec::from_iter(topics.map(|topic| (topic, self.replicas_in(dir, topic))));
         topics.retain(|(_, replicas)| !replicas.is_empty());
         let open = if topics.is_empty() { BTreeMap::new() } else { self.sizes_of_open_logs(mesh).await };
-        let mut sizes = Sizes::default();
+        let mut sizes = TopicSizes::default();
         for (topic, replicas) in topics {
             let mut bytes = 0;
             for id in replicas {
@@ -44,9 +44,9 @@ impl Directories {
                     None => size_of_files(dir.working()?, topic, id.partition).await,
                 };
                 bytes += measured.unwrap_or(0);
-                sizes.is_partial |= measured.is_none();
+                sizes.has_unmeasured_replica |= measured.is_none();
             }
-            sizes.of_topics.push((bytes, topic.id));
+            sizes.bytes_and_topics.push((bytes, topic.id));
         }
         Some(sizes)
     }

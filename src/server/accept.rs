@@ -37,7 +37,7 @@ use crate::server::{Setup, World};
 use open::{ConnectionScope, OpenConnections};
 
 /// How long a new connection over a limit waits for the shards to close others that are slow to log in.
-const ROOM_WAIT: Duration = Duration::from_secs(1);
+const EVICTION_WAIT_MAX: Duration = Duration::from_secs(1);
 
 struct Bounds {
     rt: Rt,
@@ -104,7 +104,7 @@ enum Bound {
 }
 
 impl Bound {
-    fn reason(&self) -> RefusalReason {
+    fn refusal_reason(&self) -> RefusalReason {
         match self {
             Bound::Configured => RefusalReason::BrokerLimit,
             Bound::Listener => RefusalReason::ListenerLimit,
@@ -115,7 +115,7 @@ impl Bound {
     }
 
     /// The request that asks the shards to close connections that count against this bound.
-    fn room_for(&self, listener: usize, accepted: &Accepted) -> MakeRoom {
+    fn eviction_request(&self, listener: usize, accepted: &Accepted) -> MakeRoom {
         match self {
             Bound::Configured | Bound::OpenFiles(_) | Bound::Memory => MakeRoom::InBroker,
             Bound::Listener => MakeRoom::AtListener(listener),
@@ -131,12 +131,11 @@ struct Acceptor {
     mesh: Mesh,
     blocked: BlockedShards,
     bounds: Bounds,
-    open: RefCell<OpenConnections>,
+    open_connections: RefCell<OpenConnections>,
     /// The time by which `max.connection.creation.rate` allows for the connections so far.
     paced_until: Cell<Monotonic>,
-    /// How many connections have ended so far.
-    ended: Cell<usize>,
-    on_ended: Pulse,
+    ended_connections: Cell<usize>,
+    connection_ended: Pulse,
 }
 
 /// Accepts client connections for as long as the broker runs. `listeners` are in the order of the settings.
@@ -153,7 +152,7 @@ pub(crate) fn start(
     if connections_max < limits::CONNECTIONS_MIN && !matches!(why, Bound::Configured) {
         tracing::warn!("at most {connections_max} connections of clients are accepted: {why}");
     }
-    let open = RefCell::new(OpenConnections::new(setup.shards));
+    let open_connections = RefCell::new(OpenConnections::new(setup.shards));
     let setup = setup.clone();
     let mesh = mesh.clone();
     let paced_until = Cell::new(Monotonic(0));
@@ -163,10 +162,10 @@ pub(crate) fn start(
         mesh,
         blocked,
         bounds,
-        open,
+        open_connections,
         paced_until,
-        ended: Cell::new(0),
-        on_ended: Pulse::default(),
+        ended_connections: Cell::new(0),
+        connection_ended: Pulse::default(),
     });
     for (index, listener) in listeners.into_iter().enumerate() {
         world.rt.spawn(acceptor.clone().run(index, listener));
@@ -175,7 +174,8 @@ pub(crate) fn start(
 
 impl Acceptor {
     async fn run(self: Rc<Self>, index: usize, listener: Listener) {
-        let (rt, metrics) = (&self.world.rt, &self.setup.metrics.process);
+        let rt = &self.world.rt;
+        let metrics = &self.setup.metrics.process;
         let lines = LogLimit::new(1, limits::REFUSALS_LOGGED);
         let mut backoff = limits::ACCEPT_BACKOFF;
         while !self.setup.stop.is_raised() {
@@ -195,10 +195,10 @@ impl Acceptor {
             };
             backoff = limits::ACCEPT_BACKOFF;
             if let Some((_, bound)) = self.refusal(index, &accepted) {
-                let limit = bound.room_for(index, &accepted);
-                let may_ask = self.open.borrow().may_ask_for_room(limit, rt.now());
-                if may_ask && !self.make_room(limit).await {
-                    self.open.borrow_mut().on_no_room(limit, rt.now());
+                let limit = bound.eviction_request(index, &accepted);
+                let may_ask = self.open_connections.borrow().may_request_eviction(limit, rt.now());
+                if may_ask && !self.evict_slow_logins(limit).await {
+                    self.open_connections.borrow_mut().on_nothing_evicted(limit, rt.now());
                 }
             }
             // Refused connections do not count, or a banned client could use up the rate.
@@ -211,7 +211,7 @@ impl Acceptor {
             match self.refusal(index, &accepted) {
                 None => self.hand_on(ClientConnection { accepted, listener: index, moving: None }),
                 Some((open_count, why)) => {
-                    metrics.connection_refused(why.reason());
+                    metrics.connection_refused(why.refusal_reason());
                     if let Some(left_out) = lines.admit_about(&why.to_string(), rt.now()) {
                         tracing::warn!("refused the connection of {client}, {open_count} are open: {why}{left_out}");
                     }
@@ -222,19 +222,19 @@ impl Acceptor {
 
     /// Asks the shards to close connections that are slow to log in, and waits for those to end. Returns whether any
     /// have ended in time.
-    async fn make_room(&self, call: MakeRoom) -> bool {
+    async fn evict_slow_logins(&self, request: MakeRoom) -> bool {
         let made = async {
-            let ended_before = self.ended.get();
+            let ended_before = self.ended_connections.get();
             let shards = (0..self.setup.shards).map(ShardId).filter(|shard| !self.blocked.contains(*shard));
-            let replies = join_all(shards.map(|shard| self.mesh.call(Core::Shard(shard), call))).await;
+            let replies = join_all(shards.map(|shard| self.mesh.call(Core::Shard(shard), request))).await;
             let closed: usize = replies.into_iter().flatten().sum();
-            while self.ended.get() < ended_before + closed {
-                self.on_ended.next().await;
+            while self.ended_connections.get() < ended_before + closed {
+                self.connection_ended.next().await;
             }
             closed > 0
         };
         let late = async {
-            self.world.rt.sleep(ROOM_WAIT).await;
+            self.world.rt.sleep(EVICTION_WAIT_MAX).await;
             false
         };
         or(made, late).await
@@ -253,29 +253,30 @@ impl Acceptor {
     fn refusal(&self, listener: usize, accepted: &Accepted) -> Option<(usize, Bound)> {
         let ip = accepted.peer_address().ip();
         let exceeded = self.exceeded(&self.bounds.in_force(), listener, ip)?;
-        let has_few = self.open.borrow().within(MakeRoom::ForAddress(ip)) < self.bounds.at_start.reserve_of(ip).max(1);
+        let has_few = self.open_connections.borrow().count_under(MakeRoom::ForAddress(ip))
+            < self.bounds.at_start.reserve_of(ip).max(1);
         if has_few && accepted.is_local() { self.exceeded(&self.bounds.at_start, listener, ip) } else { Some(exceeded) }
     }
 
     /// Returns the narrowest bound that another connection would exceed, with the number of connections that count
     /// against it. Closing connections within a wider bound would not help.
     fn exceeded(&self, configured: &ConnectionLimits, listener: usize, ip: IpAddr) -> Option<(usize, Bound)> {
-        let open = self.open.borrow();
+        let open = self.open_connections.borrow();
         let config = &self.setup.config;
         let all = [
-            (open.within(MakeRoom::ForAddress(ip)), (configured.of_address(ip), Bound::Address)),
+            (open.count_under(MakeRoom::ForAddress(ip)), (configured.of_address(ip), Bound::Address)),
             (
-                open.within(MakeRoom::AtListener(listener)),
+                open.count_under(MakeRoom::AtListener(listener)),
                 (config.process.listeners[listener].max_connections, Bound::Listener),
             ),
-            (open.within(MakeRoom::InBroker), self.bounds.smallest(configured)),
+            (open.count_under(MakeRoom::InBroker), self.bounds.smallest(configured)),
         ];
         all.into_iter().find(|(count, (max, _))| count >= max).map(|(count, (_, why))| (count, why))
     }
 
     fn hand_on(self: &Rc<Self>, client: ClientConnection) {
         let metrics = &self.setup.metrics.process;
-        let shard = fewest(self.open.borrow().by_shard(), &self.blocked);
+        let shard = fewest(self.open_connections.borrow().counts_by_shard(), &self.blocked);
         if self.blocked.contains(ShardId(shard)) && self.setup.config.process.cluster.is_some() {
             // The client would wait for its timeout. Without the connection, it asks another broker at once.
             return metrics.connection_refused(RefusalReason::ShardsBlocked);
@@ -286,21 +287,24 @@ impl Acceptor {
 
     fn hand_to(self: &Rc<Self>, ShardId(shard): ShardId, client: ClientConnection) {
         let acceptor = self.clone();
-        let scope = ConnectionScope { shard, listener: client.listener, ip: client.accepted.peer_address().ip() };
-        self.open.borrow_mut().add(scope, self.world.rt.now());
+        let scope = ConnectionScope { shard, listener_index: client.listener, ip: client.accepted.peer_address().ip() };
+        self.open_connections.borrow_mut().add(scope, self.world.rt.now());
         let ended = self.mesh.call(Core::Shard(ShardId(shard)), client);
         self.world.rt.spawn(async move {
             // An error means that the shard has stopped, which also closes the connection.
             let moved = ended.await;
             if let Ok(Some((wanted, client))) = moved {
                 // That shard may have agreed long ago, and to many connections.
-                let load = |shard: usize| CoreLoad { connections: acceptor.open.borrow().by_shard()[shard], busy: 0.0 };
+                let load = |shard: usize| CoreLoad {
+                    connections: acceptor.open_connections.borrow().counts_by_shard()[shard],
+                    busy: 0.0,
+                };
                 let has_room = load(wanted.0).has_room_for_one_of(load(shard)) && !acceptor.blocked.contains(wanted);
                 acceptor.hand_to(if has_room { wanted } else { ShardId(shard) }, client);
             }
-            acceptor.open.borrow_mut().remove(scope);
-            acceptor.ended.update(|count| count + 1);
-            acceptor.on_ended.beat();
+            acceptor.open_connections.borrow_mut().remove(scope);
+            acceptor.ended_connections.update(|count| count + 1);
+            acceptor.connection_ended.beat();
         });
     }
 }

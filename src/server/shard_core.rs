@@ -21,7 +21,7 @@ struct ShardCore {
     mesh: OnceCell<Mesh>,
     begun: OnceCell<Begun>,
     memory: ShardMemory,
-    stop_begun: OnceCell<Monotonic>,
+    shutdown_begun_at: OnceCell<Monotonic>,
     stopped: Notify,
 }
 
@@ -49,14 +49,14 @@ pub async fn run(world: World, setup: Setup, id: ShardId, ends: MeshEnds) {
         mesh: OnceCell::new(),
         begun: OnceCell::new(),
         memory,
-        stop_begun: OnceCell::new(),
+        shutdown_begun_at: OnceCell::new(),
         stopped: Notify::default(),
     });
     let serving = core.clone();
     let mesh = Mesh::start(&rt, ends, move |request, caller| serving.clone().serve(request, caller));
     assert!(core.mesh.set(mesh).is_ok(), "the mesh is started once");
     core.setup.stop.raised().await;
-    core.stop_begun.get_or_init(|| rt.now());
+    core.shutdown_begun_at.get_or_init(|| rt.now());
     core.stopped.notified().await;
 }
 
@@ -75,7 +75,7 @@ impl ShardCore {
             Request::ShardCore(ShardCoreRequest::TakeTally(_)) => self.begun().clients.answer_with_tally(caller),
             Request::ShardCore(ShardCoreRequest::Stop(Stop)) => rt.spawn(async move {
                 if let Some(Begun { shard, clients }) = self.begun.get() {
-                    let begun = self.stop_begun.get_or_init(|| self.world.rt.now());
+                    let begun = self.shutdown_begun_at.get_or_init(|| self.world.rt.now());
                     clients.stop().await;
                     shard.stop(begun.after(STOP_OPTIONAL_WORK_MAX)).await;
                 }

@@ -26,7 +26,7 @@ pub(super) struct Keys {
     pub(super) users: Vec<Result<PathBuf, String>>,
     /// Each keytab, or why it cannot be used.
     pub(super) keytabs: Vec<Result<PathBuf, String>>,
-    pub(super) kerberos_doubts: Vec<String>,
+    pub(super) kerberos_warnings: Vec<String>,
     /// The files with keys or passwords that every user may read.
     pub(super) exposed: Vec<PathBuf>,
 }
@@ -45,7 +45,7 @@ pub(super) struct Host {
     pub(super) user: User,
     pub(super) io_uring: IoUring,
     /// By how many tasks the system's limit (such as `pids.max`) is too low for full speed; zero if it suffices.
-    pub(super) tasks_shortfall: usize,
+    pub(super) task_limit_shortfall: usize,
     /// The hard limits, to which a broker raises its own.
     pub(super) open_files: u64,
     pub(super) memlock_bytes: u64,
@@ -63,9 +63,8 @@ pub(super) struct Device {
     /// The device's name, such as `eth0` or `nvme0`, or else its PCI address.
     pub(super) name: String,
     /// The number of each interrupt, and the processors that get it.
-    pub(super) interrupts: Vec<(usize, Vec<usize>)>,
-    /// The processors of the device's NUMA node.
-    pub(super) near: Vec<usize>,
+    pub(super) cpus_by_irq: Vec<(usize, Vec<usize>)>,
+    pub(super) numa_local_cpus: Vec<usize>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -153,8 +152,8 @@ pub(super) enum DiskTest {
 
 pub(super) struct Speed {
     pub(super) bytes_per_second: f64,
-    /// The rate of small writes, with many in flight at a time.
-    pub(super) operations_per_second: f64,
+    /// Measured with many writes in flight at a time.
+    pub(super) small_writes_per_second: f64,
     /// Of a small durable write.
     pub(super) median: Duration,
     pub(super) p99: Duration,

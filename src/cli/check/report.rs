@@ -30,12 +30,18 @@ pub(super) struct Finding {
     pub(super) remedy: Option<String>,
     /// Shell commands with which root can apply the remedy. It is empty if the remedy needs a decision or touches data.
     #[serde(skip)]
-    commands: Vec<String>,
+    fix_commands: Vec<String>,
 }
 
 impl Finding {
     pub(super) fn ok(subject: &str, found: impl Into<String>) -> Finding {
-        Finding { level: Level::Ok, subject: subject.into(), found: found.into(), remedy: None, commands: Vec::new() }
+        Finding {
+            level: Level::Ok,
+            subject: subject.into(),
+            found: found.into(),
+            remedy: None,
+            fix_commands: Vec::new(),
+        }
     }
 
     pub(super) fn warning(subject: &str, found: impl Into<String>, remedy: impl Into<String>) -> Finding {
@@ -46,8 +52,8 @@ impl Finding {
         Finding { level: Level::Failure, ..Finding::warning(subject, found, remedy) }
     }
 
-    pub(super) fn mended_by(self, commands: impl IntoIterator<Item = String>) -> Finding {
-        Finding { commands: commands.into_iter().collect(), ..self }
+    pub(super) fn with_fix_commands(self, fix_commands: impl IntoIterator<Item = String>) -> Finding {
+        Finding { fix_commands: fix_commands.into_iter().collect(), ..self }
     }
 }
 
@@ -73,17 +79,17 @@ impl Report {
     }
 
     /// Returns a shell script that has each warning and failure as a comment, followed by the commands that mend it.
-    pub(super) fn script(&self) -> String {
+    pub(super) fn fix_script(&self) -> String {
         let mut script = "#!/bin/sh\n# The advice of chronik-server check. Read it, then run it as root.\n\
                           # A reboot undoes what it writes to /proc and /sys.\n"
             .to_owned();
-        for Finding { subject, found, remedy, commands, .. } in self.sections.iter().flat_map(|it| &it.findings) {
+        for Finding { subject, found, remedy, fix_commands, .. } in self.sections.iter().flat_map(|it| &it.findings) {
             let Some(remedy) = remedy else { continue };
             script += &format!("\n# {}: {}\n", printable(subject), printable(found));
-            if commands.is_empty() {
+            if fix_commands.is_empty() {
                 script += &format!("# By hand: {}\n", printable(remedy));
             }
-            script.extend(commands.iter().flat_map(|command| [command, "\n"]));
+            script.extend(fix_commands.iter().flat_map(|command| [command, "\n"]));
         }
         script
     }

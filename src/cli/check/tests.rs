@@ -24,7 +24,7 @@ fn good_machine() -> Facts {
         kernel: "6.12.9-amd64".into(),
         user: user.clone(),
         io_uring: IoUring::Works,
-        tasks_shortfall: 0,
+        task_limit_shortfall: 0,
         open_files: 524_288,
         memlock_bytes: 8 << 20,
         memory_bytes: 64 * GIB,
@@ -66,12 +66,12 @@ fn good_machine() -> Facts {
 /// A network card with 16 queues, near 8 processors.
 fn card(processor_of: fn(usize) -> usize) -> Device {
     let interrupts = (0..16).map(|queue| (100 + queue, vec![8 + processor_of(queue) % 8])).collect();
-    Device { name: "eth0".into(), interrupts, near: (8..16).collect() }
+    Device { name: "eth0".into(), cpus_by_irq: interrupts, numa_local_cpus: (8..16).collect() }
 }
 
 fn measured(bytes_per_second: f64, latency_us: u64) -> Option<DiskTest> {
     let median = Duration::from_micros(latency_us);
-    Some(DiskTest::Measured(Speed { bytes_per_second, operations_per_second: 3_000.0, median, p99: median * 2 }))
+    Some(DiskTest::Measured(Speed { bytes_per_second, small_writes_per_second: 3_000.0, median, p99: median * 2 }))
 }
 
 fn dir(facts: &mut Facts) -> &mut Directory {
@@ -125,7 +125,7 @@ fn interrupts_on_few_processors_are_warned_of() {
     finds("interrupts", Warning, "on 2 processors", |it| it.host.devices = vec![card(|queue| queue % 2)]);
     finds("interrupts", Fine, "3 interrupts on 1 processor", |it| {
         it.host.devices = vec![card(|_| 0)];
-        it.host.devices[0].interrupts.truncate(3);
+        it.host.devices[0].cpus_by_irq.truncate(3);
     });
 }
 
@@ -134,7 +134,7 @@ fn the_script_runs_only_our_own_commands() {
     let mut facts = good_machine();
     facts.host.devices = vec![Device { name: "eth0\nreboot".into(), ..card(|_| 0) }];
     dir(&mut facts).entry_of_root = Some("/data/\nreboot".into());
-    let script = judge::all(&config(""), &facts).script();
+    let script = judge::all(&config(""), &facts).fix_script();
     let commands = script.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let spread = (0..16).map(|queue| format!("echo {} > /proc/irq/{}/smp_affinity_list", 8 + queue % 8, 100 + queue));
     assert!(commands.eq(spread) && script.contains("# By hand: chown"), "{script}");
@@ -142,7 +142,7 @@ fn the_script_runs_only_our_own_commands() {
 
 #[test]
 fn limits_are_measured_against_the_shards() {
-    finds("tasks", Level::Warning, "too low by about 61", |it| it.host.tasks_shortfall = 61);
+    finds("tasks", Level::Warning, "too low by about 61", |it| it.host.task_limit_shortfall = 61);
     finds("open files", Warning, "LimitNOFILE=65536", |it| it.host.open_files = 1024);
     finds_with("shards = 8", ("open files", Failure, "shards alone"), |it| it.host.open_files = 1024);
     finds("locked memory", Warning, "LimitMEMLOCK", |it| it.host.memlock_bytes = 65_536);

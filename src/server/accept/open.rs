@@ -13,79 +13,84 @@ use std::time::Duration;
 use mesh::message::MakeRoom;
 use model::Monotonic;
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// The pause before the shards are asked for room again is the age of the newest connection, divided by this number.
-const PAUSE_DIVISOR: u32 = 4;
+const EVICTION_PAUSE_MIN: Duration = Duration::from_millis(100);
+const EVICTION_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// After the shards have found no connection to close under a limit, they are not asked again for a while. That pause
+/// is the age of the limit's newest connection, divided by this number.
+const AGE_TO_PAUSE_RATIO: u32 = 4;
 
 /// The shard, the listener and the client address for which a connection is counted.
 #[derive(Clone, Copy)]
 pub(super) struct ConnectionScope {
     pub(super) shard: usize,
-    pub(super) listener: usize,
+    pub(super) listener_index: usize,
     pub(super) ip: IpAddr,
 }
 
 impl ConnectionScope {
-    fn limits(self) -> [MakeRoom; 3] {
-        [MakeRoom::InBroker, MakeRoom::AtListener(self.listener), MakeRoom::ForAddress(self.ip)]
+    fn applicable_limits(self) -> [MakeRoom; 3] {
+        [MakeRoom::InBroker, MakeRoom::AtListener(self.listener_index), MakeRoom::ForAddress(self.ip)]
     }
 }
 
 pub(super) struct OpenConnections {
-    by_shard: Vec<usize>,
+    counts_by_shard: Vec<usize>,
     /// The open connections under each limit. A limit without any connection has no entry.
-    by_limit: BTreeMap<MakeRoom, LimitUsage>,
+    usage_by_limit: BTreeMap<MakeRoom, LimitUsage>,
 }
 
 struct LimitUsage {
-    count: usize,
-    newest: Monotonic,
-    paused_until: Monotonic,
+    connections: usize,
+    newest_accepted_at: Monotonic,
+    eviction_paused_until: Monotonic,
 }
 
 impl OpenConnections {
     pub(super) fn new(shards: usize) -> OpenConnections {
-        OpenConnections { by_shard: vec![0; shards], by_limit: BTreeMap::new() }
+        OpenConnections { counts_by_shard: vec![0; shards], usage_by_limit: BTreeMap::new() }
     }
 
-    pub(super) fn by_shard(&self) -> &[usize] {
-        &self.by_shard
+    pub(super) fn counts_by_shard(&self) -> &[usize] {
+        &self.counts_by_shard
     }
 
-    pub(super) fn within(&self, limit: MakeRoom) -> usize {
-        self.by_limit.get(&limit).map_or(0, |within| within.count)
+    pub(super) fn count_under(&self, limit: MakeRoom) -> usize {
+        self.usage_by_limit.get(&limit).map_or(0, |usage| usage.connections)
     }
 
     pub(super) fn add(&mut self, scope: ConnectionScope, now: Monotonic) {
-        self.by_shard[scope.shard] += 1;
-        for limit in scope.limits() {
-            let within = self.by_limit.entry(limit).or_insert(LimitUsage { count: 0, newest: now, paused_until: now });
-            within.count += 1;
-            within.newest = now;
-            within.paused_until = within.paused_until.min(now.after(PAUSE_MIN));
+        self.counts_by_shard[scope.shard] += 1;
+        for limit in scope.applicable_limits() {
+            let usage = self.usage_by_limit.entry(limit).or_insert(LimitUsage {
+                connections: 0,
+                newest_accepted_at: now,
+                eviction_paused_until: now,
+            });
+            usage.connections += 1;
+            usage.newest_accepted_at = now;
+            usage.eviction_paused_until = usage.eviction_paused_until.min(now.after(EVICTION_PAUSE_MIN));
         }
     }
 
     pub(super) fn remove(&mut self, scope: ConnectionScope) {
-        self.by_shard[scope.shard] -= 1;
-        for limit in scope.limits() {
-            let within = self.by_limit.get_mut(&limit).expect("the connection was added");
-            within.count -= 1;
-            if within.count == 0 {
-                self.by_limit.remove(&limit);
+        self.counts_by_shard[scope.shard] -= 1;
+        for limit in scope.applicable_limits() {
+            let usage = self.usage_by_limit.get_mut(&limit).expect("the connection was added");
+            usage.connections -= 1;
+            if usage.connections == 0 {
+                self.usage_by_limit.remove(&limit);
             }
         }
     }
 
-    pub(super) fn may_ask_for_room(&self, limit: MakeRoom, now: Monotonic) -> bool {
-        self.by_limit.get(&limit).is_some_and(|within| now >= within.paused_until)
+    pub(super) fn may_request_eviction(&self, limit: MakeRoom, now: Monotonic) -> bool {
+        self.usage_by_limit.get(&limit).is_some_and(|usage| now >= usage.eviction_paused_until)
     }
 
-    pub(super) fn on_no_room(&mut self, limit: MakeRoom, now: Monotonic) {
-        if let Some(within) = self.by_limit.get_mut(&limit) {
-            let pause = now.since(within.newest) / PAUSE_DIVISOR;
-            within.paused_until = now.after(pause.clamp(PAUSE_MIN, PAUSE_MAX));
+    pub(super) fn on_nothing_evicted(&mut self, limit: MakeRoom, now: Monotonic) {
+        if let Some(usage) = self.usage_by_limit.get_mut(&limit) {
+            let pause = now.since(usage.newest_accepted_at) / AGE_TO_PAUSE_RATIO;
+            usage.eviction_paused_until = now.after(pause.clamp(EVICTION_PAUSE_MIN, EVICTION_PAUSE_MAX));
         }
     }
 }
@@ -95,7 +100,7 @@ mod tests {
     use super::*;
 
     fn scope(host: u8) -> ConnectionScope {
-        ConnectionScope { shard: 0, listener: 0, ip: [10, 0, 0, host].into() }
+        ConnectionScope { shard: 0, listener_index: 0, ip: [10, 0, 0, host].into() }
     }
 
     fn at_ms(ms: u64) -> Monotonic {
@@ -104,9 +109,9 @@ mod tests {
 
     fn asks_in_vain(open: &mut OpenConnections, host: u8, now: Monotonic) -> bool {
         let limit = MakeRoom::ForAddress(scope(host).ip);
-        let asks = open.may_ask_for_room(limit, now);
+        let asks = open.may_request_eviction(limit, now);
         if asks {
-            open.on_no_room(limit, now);
+            open.on_nothing_evicted(limit, now);
         }
         asks
     }
@@ -118,8 +123,8 @@ mod tests {
         let mut calls = 0;
         for now in (60_000..70_000).step_by(10).map(at_ms) {
             calls += (0..200).filter(|host| asks_in_vain(&mut open, *host, now)).count();
-            assert!(open.may_ask_for_room(MakeRoom::ForAddress(scope(200).ip), now));
-            assert!(open.may_ask_for_room(MakeRoom::InBroker, now));
+            assert!(open.may_request_eviction(MakeRoom::ForAddress(scope(200).ip), now));
+            assert!(open.may_request_eviction(MakeRoom::InBroker, now));
         }
         assert_eq!(calls, 200);
     }
@@ -135,6 +140,6 @@ mod tests {
         assert_eq!(asked, [false, true, true, false, true]);
         open.remove(scope(1));
         open.remove(scope(1));
-        assert!(open.by_limit.is_empty());
+        assert!(open.usage_by_limit.is_empty());
     }
 }

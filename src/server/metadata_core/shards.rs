@@ -66,7 +66,7 @@ async fn begin_shards(
     let map = ShardMap::local(image, setup.config.process.node_id, setup.shards);
     let shard_of = |id| map.shard_of(id, image.partition(id)).0;
     let drives = BTreeMap::from_iter(recovered.iter().map(|dir| (dir.device, Drive::new(setup.shards))));
-    let empty_start = |dir: &Recovered| dir.empty_start(drives[&dir.device].clone());
+    let empty_start = |dir: &Recovered| dir.start_without_partitions(drives[&dir.device].clone());
     let mut by_shard: Vec<Vec<DirectoryStart>> =
         (0..setup.shards).map(|_| recovered.iter().map(empty_start).collect()).collect();
     for (index, dir) in recovered.iter_mut().enumerate() {

@@ -34,7 +34,7 @@ pub struct Doubt {
 }
 
 impl Doubt {
-    pub(super) fn of_placement(process: &ProcessConfig, machine: &Machine) -> Option<Doubt> {
+    pub(super) fn if_unpinned_on_isolated_cpus(process: &ProcessConfig, machine: &Machine) -> Option<Doubt> {
         let isolated = machine.topology.isolated_processors();
         let is_left_to_kernel = process.placement.metadata.is_none() && machine.topology.processors() > 1;
         (isolated > 0 && is_left_to_kernel).then(|| Doubt {

@@ -404,7 +404,7 @@ impl Layers {
         if !conflicts.is_empty() {
             return Err(self.refuse(conflicts.into_iter().map(Refusal::from)));
         }
-        let of_machine = Vec::from_iter(Doubt::of_placement(&process, machine));
+        let of_machine = Vec::from_iter(Doubt::if_unpinned_on_isolated_cpus(&process, machine));
         let settings = ProcessSettings::TABLE.iter().chain(broker::table());
         let mut lines: Vec<Line> = settings.map(|setting| line(setting, &self.origins, &derived)).collect();
         self.origins.retain(|name, _| lines.iter().all(|line| line.name != *name));

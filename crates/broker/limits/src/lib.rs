@@ -316,9 +316,10 @@ pub const REPLICA_REOPEN_BACKOFF: Backoff = Backoff::from_millis(3, 100);
 /// The pauses before a follower reopens a partition after its leader has sent invalid data.
 pub const REPLICA_REFUSED_BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 
-/// Longest time until followers are told a new high watermark if no data is sent to them. It is longer than the usual
-/// pause between a shard's batches, because a frame without data wakes a shard on both brokers.
-pub const REPLICA_QUIET: Duration = Duration::from_millis(25);
+/// The longest time for which a leader holds back a new high watermark, in the hope of sending it to a follower along
+/// with records. It is longer than the usual pause between a shard's batches, because a frame without records wakes a
+/// shard on both brokers.
+pub const HIGH_WATERMARK_DELAY_MAX: Duration = Duration::from_millis(25);
 
 /// Longest wait of a `safe` read on a follower, for the leader's confirmation and for the records below it.
 pub const CONFIRMATION_MAX: Duration = cluster::limits::READ_INDEX_MAX.saturating_mul(2);

@@ -104,7 +104,7 @@ impl Directory {
         let path = self.root.join(key);
         let pruned = |removed| if_present(removed).and_then(|_| self.prune(&path));
         self.while_marked(|| {
-            self.sweep(progress);
+            self.remove_abandoned_puts(progress);
             let (verb, done) = match change {
                 Change::Put(pieces) => ("write", self.put(&path, &pieces, progress)),
                 Change::Delete => ("delete", pruned(fs::remove_file(&path))),
@@ -160,7 +160,7 @@ impl Directory {
     }
 
     /// Now and then removes what crashed puts have left. After a failure, the next sweep tries again.
-    fn sweep(&self, progress: &RequestProgress) {
+    fn remove_abandoned_puts(&self, progress: &RequestProgress) {
         {
             let mut last = self.last_sweep.lock().unwrap_or_else(PoisonError::into_inner);
             if last.is_some_and(|last| last.elapsed() < PARTIAL_AGE_MAX) {

@@ -25,7 +25,7 @@ impl Queue {
         Arc::new(Queue { places: Arc::new(Semaphore::new(places)), limit, moved: Latest::now() })
     }
 
-    pub(crate) fn join(self: &Arc<Queue>) -> Arc<RequestProgress> {
+    pub(crate) fn track_request(self: &Arc<Queue>) -> Arc<RequestProgress> {
         Arc::new(RequestProgress { queue: self.clone(), moved: Latest::now(), is_waiting: AtomicBool::new(false) })
     }
 }

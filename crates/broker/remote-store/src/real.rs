@@ -130,12 +130,13 @@ impl RealStore {
         queue: &Arc<Queue>,
         work: impl FnOnce(&RequestProgress) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let progress = queue.join();
+        let progress = queue.track_request();
         let watcher = progress.clone();
         let working = async move {
             let place = progress.place().await;
             let in_place = move || {
-                let (_place, done) = (place, work(&progress));
+                let _place = place;
+                let done = work(&progress);
                 progress.note();
                 done
             };

@@ -54,7 +54,8 @@ impl S3 {
             let retry = RetryConfig { max_retries, retry_timeout: limit / 5, ..RetryConfig::default() };
             builder.with_retry(retry).build().map_err(|error| account.explain_setup(&error))
         };
-        let plain = build(builder.clone().with_http_connector(role::Connector { limit: limit / 2 }), 3)?;
+        let plain =
+            build(builder.clone().with_http_connector(role::CredentialsConnector { request_timeout: limit / 2 }), 3)?;
         let builder = builder.with_credentials(plain.credentials().clone());
         let client = build(builder.with_http_connector(Connector { connect_limit: limit / 2 }), 0)?;
         Ok(S3 { client, root, account, reads: Lane::new(limit), writes: Lane::new(limit) })
@@ -112,14 +113,15 @@ impl S3 {
     }
 
     async fn put(&self, key: &str, payload: &PutPayload) -> Result<(), StoreError> {
-        let (path, request) = (&self.path(key)?, self.writes.request(payload.content_length()));
+        let path = &self.path(key)?;
+        let request = self.writes.request(payload.content_length());
         let progress = &request.progress.clone();
         let put = |exchange: Arc<Exchange>| async move {
             tokio::select! {
                 done = self.client.put(path, payload.clone()) => {
                     done.map(drop).map_err(|error| self.account.explain(key, &error))
                 }
-                never = self.probe(key, &exchange, progress) => match never {},
+                never = self.probe_while_put_drains(key, &exchange, progress) => match never {},
             }
         };
         request.send(put).await
@@ -127,12 +129,19 @@ impl S3 {
 
     /// Sockets and proxies buffer megabytes, and while a slow link drains those, a put looks frozen. So the answer to a
     /// small read then counts as the put's progress, for a time that follows the bytes that may be in the buffers.
-    async fn probe(&self, key: &str, put: &Exchange, progress: &Arc<RequestProgress>) -> std::convert::Infallible {
-        let (mut sent_bytes, mut probes) = (0, 0);
+    async fn probe_while_put_drains(
+        &self,
+        key: &str,
+        put: &Exchange,
+        progress: &Arc<RequestProgress>,
+    ) -> std::convert::Infallible {
+        let mut sent_bytes = 0;
+        let mut probes = 0;
         loop {
             tokio::time::sleep(progress.limit() / 3).await;
             if put.sent_bytes() > sent_bytes {
-                (sent_bytes, probes) = (put.sent_bytes(), 0);
+                sent_bytes = put.sent_bytes();
+                probes = 0;
             }
             if probes < (sent_bytes / BYTES_PER_PROBE).min(PROBES_MAX) {
                 probes += 1;

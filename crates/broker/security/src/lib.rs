@@ -56,7 +56,7 @@ struct ListenerGuard {
     tls: Option<(Arc<Reloaded<ServerConfig>>, Rules)>,
     users: Option<Arc<Reloaded<FileUsers>>>,
     tokens: Option<(OAuth, Arc<Jwks>)>,
-    tickets: Option<Acceptor>,
+    kerberos: Option<Acceptor>,
 }
 
 /// Whether an operation is allowed, and why.
@@ -118,7 +118,7 @@ impl Security {
                 tls: tls.zip(rules),
                 users,
                 tokens: oauth.map(|oauth| Jwks::start(&oauth).map(|jwks| (oauth, jwks))).transpose()?,
-                tickets,
+                kerberos: tickets,
             });
         }
         let security = Security {
@@ -148,11 +148,11 @@ impl Security {
 
     /// One step of a login. It may take milliseconds, so it must not run on an executor.
     pub fn step(&self, listener: usize, exchange: &mut Exchange, token: &[u8], image: &Image, now_ms: i64) -> Step {
-        let ListenerGuard { users, tokens, tickets, .. } = &self.listeners[listener];
+        let ListenerGuard { users, tokens, kerberos, .. } = &self.listeners[listener];
         let users = AllUsers(users.as_ref().map(|file| file.get()), Some(image));
         let keys = tokens.as_ref().map(|it| it.1.keys());
         let rules = tokens.as_ref().map(|it| &it.0).zip(keys.as_deref());
-        let tickets = tickets.as_ref().map(|acceptor| acceptor as &dyn Tickets);
+        let tickets = kerberos.as_ref().map(|acceptor| acceptor as &dyn Tickets);
         let step =
             exchange.step(token, &Known { users: &users, passwords: &self.passwords, tokens: rules, tickets, now_ms });
         tokens.iter().filter(|_| exchange.lacks_key()).for_each(|(_, jwks)| jwks.on_unknown_key());

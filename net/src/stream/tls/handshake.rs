@@ -24,7 +24,7 @@ const RECEIVE_BYTES: usize = 8 << 10;
 #[derive(Clone, Copy, Debug)]
 pub struct Step {
     /// Whether the step handles the client's first message: the server has sent nothing yet.
-    pub is_hello: bool,
+    pub is_client_hello: bool,
     /// The capacity of the buffer that holds the peer's unprocessed messages while the step waits.
     pub buffer_bytes: usize,
 }
@@ -86,7 +86,7 @@ pub async fn accept<T>(
     let connection = UnbufferedServerConnection::new(config).map_err(HandshakeError::Tls)?;
     let session = Session::new(Side::Server(Box::new(connection)));
     // Boxed, so that the task of an established connection does not keep the handshake's memory.
-    let session = Box::pin(complete(rt, &mut read, &write, session, urgency, admit)).await?;
+    let session = Box::pin(run_handshake(rt, &mut read, &write, session, urgency, admit)).await?;
     let certificate = session.state().peer_certificates().and_then(<[_]>::first).cloned();
     let (read, write) = super::halves(read, write, session);
     Ok((read, write, certificate))
@@ -113,11 +113,11 @@ pub async fn connect(
         session.process(&mut [], &mut BytesMut::new()).map(|()| session)
     };
     let session = rt.compute(urgency, begin).await.ok_or(HandshakeError::Busy)?.map_err(HandshakeError::Tls)?;
-    let session = Box::pin(complete(rt, &mut read, &write, session, urgency, async |_| ())).await?;
+    let session = Box::pin(run_handshake(rt, &mut read, &write, session, urgency, async |_| ())).await?;
     Ok(super::halves(read, write, session))
 }
 
-async fn complete<T>(
+async fn run_handshake<T>(
     rt: &Rt,
     read: &mut PlainRead,
     write: &PlainWrite,
@@ -125,10 +125,10 @@ async fn complete<T>(
     urgency: Urgency,
     admit: impl AsyncFn(Step) -> T,
 ) -> io::Result<Session> {
-    let mut is_hello = true;
+    let mut is_client_hello = true;
     let mut is_first = true;
     loop {
-        is_hello &= session.output.is_empty();
+        is_client_hello &= session.output.is_empty();
         write.write_all_vectored(&[&std::mem::take(&mut session.output)]).await?;
         if !session.state().is_handshaking() {
             return Ok(session);
@@ -141,7 +141,7 @@ async fn complete<T>(
         if std::mem::take(&mut is_first) && !matches!(received[0].into(), ContentType::Handshake | ContentType::Alert) {
             return Err(HandshakeError::PlainText.into());
         }
-        let admitted = admit(Step { is_hello, buffer_bytes: received.capacity() });
+        let admitted = admit(Step { is_client_hello, buffer_bytes: received.capacity() });
         let _admitted = or(async { Ok(admitted.await) }, fail_when_closed(read, &mut received)).await?;
         let step = move || (session.process(&mut received, &mut BytesMut::new()), session);
         let outcome;

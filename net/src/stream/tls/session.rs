@@ -97,7 +97,7 @@ impl Session {
                 Ok(Progress::Continues) => {}
                 Ok(Progress::PeerClosed) => self.has_ended = true,
                 Ok(Progress::NeedsInput) if self.has_ended => return Ok(()),
-                Ok(Progress::NeedsInput) if received.len() <= self.input_bytes_max() => {
+                Ok(Progress::NeedsInput) if received.len() <= self.unprocessed_input_bytes_max() => {
                     self.input = received.to_vec();
                     return Ok(());
                 }
@@ -109,7 +109,7 @@ impl Session {
         }
     }
 
-    fn input_bytes_max(&self) -> usize {
+    fn unprocessed_input_bytes_max(&self) -> usize {
         match &self.side {
             Side::Server(connection) if !connection.is_handshaking() => ESTABLISHED_SERVER_INPUT_BYTES_MAX,
             Side::Server(_) | Side::Client(_) => INPUT_BYTES_MAX,

@@ -69,10 +69,10 @@ fn measure(directory: &Path, cycles: u64, sync_writes: bool) -> io::Result<Speed
     let bytes_per_second = write_large(&file, aligned, cycles)?;
     let mut times = write_small(&file, &aligned[..BLOCK_BYTES], sync_writes)?;
     times.sort_unstable();
-    let operations_per_second = count_operations(&file, &aligned[..BLOCK_BYTES])?;
+    let small_writes_per_second = count_operations(&file, &aligned[..BLOCK_BYTES])?;
     Ok(Speed {
         bytes_per_second,
-        operations_per_second,
+        small_writes_per_second,
         median: times[times.len() / 2],
         p99: times[times.len() * 99 / 100],
     })

@@ -13,7 +13,7 @@ pub(super) fn gather(config: &Config) -> Host {
     let limits = runtime::raise_limits();
     let governor = |cpu| read(format!("/sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor"));
     let governors: BTreeSet<String> = runtime::allowed_cpus().into_iter().filter_map(governor).collect();
-    let (io_uring, tasks_shortfall) = try_executors(config);
+    let ExecutorTrial { io_uring, task_limit_shortfall } = trial_start_executors(config);
     Host {
         kernel: read("/proc/sys/kernel/osrelease").unwrap_or_default(),
         user: user(rustix::process::geteuid().as_raw()),
@@ -25,13 +25,18 @@ pub(super) fn gather(config: &Config) -> Host {
         clock_source: read("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
         devices: super::interrupts::gather(),
         io_uring,
-        tasks_shortfall,
+        task_limit_shortfall,
     }
 }
 
-/// Starts as many executors as the broker would, and lets them end at once. Returns whether they got io_uring, and by
-/// how much the limit on tasks is too low.
-fn try_executors(config: &Config) -> (IoUring, usize) {
+/// What starting the broker's executors for a trial has shown. The fields are those of [`Host`].
+struct ExecutorTrial {
+    io_uring: IoUring,
+    task_limit_shortfall: usize,
+}
+
+/// Starts as many executors as the broker would, and lets them end at once.
+fn trial_start_executors(config: &Config) -> ExecutorTrial {
     let idle = |index: usize| ExecutorSpec {
         name: index.to_string(),
         placement: None,
@@ -40,12 +45,14 @@ fn try_executors(config: &Config) -> (IoUring, usize) {
     match runtime::start((0..=config.process.shards).map(idle).collect(), &config.executor_options()) {
         Ok(mut executors) => {
             let missing = executors.without_io_uring.take();
-            let tasks_shortfall = executors.tasks_shortfall;
+            let task_limit_shortfall = executors.tasks_shortfall;
             executors.join();
-            (missing.map_or(IoUring::Works, IoUring::Missing), tasks_shortfall)
+            ExecutorTrial { io_uring: missing.map_or(IoUring::Works, IoUring::Missing), task_limit_shortfall }
         }
-        Err(StartError::IoUring(why)) => (IoUring::Missing(why), 0),
-        Err(StartError::Executor(error)) => (IoUring::Failed(error.to_string()), 0),
+        Err(StartError::IoUring(why)) => ExecutorTrial { io_uring: IoUring::Missing(why), task_limit_shortfall: 0 },
+        Err(StartError::Executor(error)) => {
+            ExecutorTrial { io_uring: IoUring::Failed(error.to_string()), task_limit_shortfall: 0 }
+        }
     }
 }
 

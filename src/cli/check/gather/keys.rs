@@ -15,7 +15,9 @@ use security::stores::{Store, Stores};
 use crate::cli::check::facts::{Certificate, Keys};
 
 pub(super) fn gather(config: &Config, settings_file: Option<&Path>, of_clients: &[PathBuf]) -> Keys {
-    let (policy, now_ms, mut keys) = (&config.security, Rt::Ring.wall_ms(), Keys::default());
+    let policy = &config.security;
+    let now_ms = Rt::Ring.wall_ms();
+    let mut keys = Keys::default();
     let servers = config.process.listeners.iter().map(|it| &it.tls).chain([&policy.admin_tls]).flatten();
     let keystores = servers.map(|tls| &tls.keystore).chain(policy.peer.iter().map(|tls| &tls.keystore));
     let secrets = keystores.filter_map(key_file).chain(settings_file.filter(|path| has_secret(path)));
@@ -31,22 +33,22 @@ pub(super) fn gather(config: &Config, settings_file: Option<&Path>, of_clients: 
         }
     }
     keys.users.dedup();
-    try_keytabs(config, &mut keys);
+    load_keytabs(config, &mut keys);
     secrets.extend(keys.keytabs.iter().flatten().cloned());
     of_clients.iter().for_each(|path| try_client(config, path, now_ms, &mut keys));
     keys.exposed = secrets.into_iter().filter(|path| is_readable_by_all(path)).collect();
     keys
 }
 
-fn try_keytabs(config: &Config, keys: &mut Keys) {
+fn load_keytabs(config: &Config, keys: &mut Keys) {
     for listener in &config.process.listeners {
         let Some(settings) = listener.sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref()) else { continue };
         let acceptor = Acceptor::new(settings);
-        keys.kerberos_doubts.extend(acceptor.iter().flat_map(|acceptor| acceptor.doubts(&listener.advertised.host)));
+        keys.kerberos_warnings.extend(acceptor.iter().flat_map(|acceptor| acceptor.doubts(&listener.advertised.host)));
         keys.keytabs.push(acceptor.map(|acceptor| acceptor.keytab().to_owned()));
     }
     keys.keytabs.dedup();
-    keys.kerberos_doubts.dedup();
+    keys.kerberos_warnings.dedup();
 }
 
 /// Notes the listeners that admit a client's certificate; if none does, the reason of each.

@@ -27,11 +27,11 @@ const FREE_PERCENT_WANTED: u64 = 10;
 const MEDIAN_MAX: Duration = Duration::from_millis(5);
 const P99_MAX: Duration = Duration::from_millis(50);
 const BYTES_PER_SECOND_MIN: f64 = 100e6;
-/// The writes per second that a drive should take for each shard. With fewer, keyed records wait noticeably for their
-/// shards' flush cycles.
-const OPERATIONS_PER_SHARD: usize = 500;
+/// The writes per second that a drive should sustain for each shard. A produce request with keyed records waits for a
+/// write on many shards, so a slower drive delays it noticeably.
+const IOPS_PER_SHARD_MIN: usize = 500;
 /// A drive that reaches this many writes per second passes, because the test cannot find its real limit.
-const OPERATIONS_MEASURABLE: usize = 20_000;
+const MEASURABLE_IOPS_MAX: usize = 20_000;
 
 pub(super) fn judge(config: &Config, user: &User, directory: &Directory) -> Vec<Finding> {
     let mut findings = vec![access(user, directory)];
@@ -51,7 +51,7 @@ pub(super) fn judge(config: &Config, user: &User, directory: &Directory) -> Vec<
         directory
             .disk_test
             .iter()
-            .flat_map(|test| disk_test(test, config.process.shards, directory.broker_pid.is_some())),
+            .flat_map(|test| judge_disk_test(test, config.process.shards, directory.broker_pid.is_some())),
     );
     findings
 }
@@ -155,9 +155,9 @@ fn drive(drive: &Drive, test: Option<&DiskTest>) -> Finding {
     }
 }
 
-fn disk_test(test: &DiskTest, shards: usize, has_broker: bool) -> Vec<Finding> {
+fn judge_disk_test(test: &DiskTest, shards: usize, is_broker_running: bool) -> Vec<Finding> {
     let finding = match test {
-        DiskTest::Measured(speed) => return measured(speed, shards, has_broker).into(),
+        DiskTest::Measured(speed) => return judge_speed(speed, shards, is_broker_running).into(),
         DiskTest::SameAs(other) => Finding::ok("disk test", format!("the same file system as {}", other.display())),
         DiskTest::TooLittleSpace => Finding::warning("disk test", "left out: too little space", "free some space"),
         DiskTest::Failed(why) => {
@@ -167,10 +167,10 @@ fn disk_test(test: &DiskTest, shards: usize, has_broker: bool) -> Vec<Finding> {
     vec![finding]
 }
 
-fn measured(speed: &Speed, shards: usize, has_broker: bool) -> [Finding; 3] {
-    let beside = if has_broker { ", beside the broker" } else { "" };
-    let rate = format!("{:.0} MB/s in large writes{beside}", speed.bytes_per_second / 1e6);
-    let latency = format!("{} for 4 KiB, p99 {}{beside}", milliseconds(speed.median), milliseconds(speed.p99));
+fn judge_speed(speed: &Speed, shards: usize, is_broker_running: bool) -> [Finding; 3] {
+    let broker_note = if is_broker_running { ", beside the broker" } else { "" };
+    let rate = format!("{:.0} MB/s in large writes{broker_note}", speed.bytes_per_second / 1e6);
+    let latency = format!("{} for 4 KiB, p99 {}{broker_note}", milliseconds(speed.median), milliseconds(speed.p99));
     [
         match speed.bytes_per_second >= BYTES_PER_SECOND_MIN {
             true => Finding::ok("flushed rate", rate),
@@ -184,20 +184,20 @@ fn measured(speed: &Speed, shards: usize, has_broker: bool) -> [Finding; 3] {
                 "use an SSD with power-loss protection that no other program writes to",
             ),
         },
-        operations(speed.operations_per_second as usize, shards, beside),
+        judge_iops(speed.small_writes_per_second as usize, shards, broker_note),
     ]
 }
 
-fn operations(per_second: usize, shards: usize, beside: &str) -> Finding {
-    let found = format!("{per_second} small writes a second{beside}");
-    let shards_max = (per_second / OPERATIONS_PER_SHARD).max(1);
+fn judge_iops(writes_per_second: usize, shards: usize, broker_note: &str) -> Finding {
+    let found = format!("{writes_per_second} small writes a second{broker_note}");
+    let shards_max = (writes_per_second / IOPS_PER_SHARD_MIN).max(1);
     // The test's few writers cannot saturate a fast drive, which may take many times what they have measured.
-    if shards <= shards_max || per_second >= OPERATIONS_MEASURABLE {
+    if shards <= shards_max || writes_per_second >= MEASURABLE_IOPS_MAX {
         return Finding::ok("operations", found);
     }
     Finding::warning(
         "operations",
         format!("{found}: too few for {shards} shards, which each write their part of a request"),
-        format!("use a drive with {} IOPS, or --shards {shards_max}", shards * OPERATIONS_PER_SHARD),
+        format!("use a drive with {} IOPS, or --shards {shards_max}", shards * IOPS_PER_SHARD_MIN),
     )
 }

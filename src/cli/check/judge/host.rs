@@ -25,12 +25,13 @@ use crate::cli::check::report::Finding;
 /// Reading these takes a system call and microseconds, and the broker reads the clock for every request.
 const SLOW_CLOCK_SOURCES: [&str; 3] = ["hpet", "acpi_pm", "jiffies"];
 
-/// Returns the findings about the machine. `has_broker` tells whether a broker already runs on the data directory.
-pub(super) fn judge(config: &Config, host: &Host, has_broker: bool) -> Vec<Finding> {
+/// Returns the findings about the machine. `is_broker_running` tells whether a broker already runs on the data
+/// directory.
+pub(super) fn judge(config: &Config, host: &Host, is_broker_running: bool) -> Vec<Finding> {
     let executors = config.process.shards + 1;
     let findings = [
         Finding::ok("kernel", format!("Linux {}", host.kernel)),
-        io_uring(config, host, has_broker),
+        judge_io_uring(config, host, is_broker_running),
         user(host),
         open_files(config, host),
         locked_memory(host, executors),
@@ -39,31 +40,31 @@ pub(super) fn judge(config: &Config, host: &Host, has_broker: bool) -> Vec<Findi
         clock(host),
     ];
     let findings = findings.into_iter().chain(host.clock_source.as_deref().map(clock_source));
-    findings.chain(tasks(host)).chain(host.devices.iter().map(interrupts)).collect()
+    findings.chain(judge_task_limit(host)).chain(host.devices.iter().map(judge_interrupts)).collect()
 }
 
-fn io_uring(config: &Config, host: &Host, has_broker: bool) -> Finding {
-    const SUBJECT: &str = "io_uring";
+fn judge_io_uring(config: &Config, host: &Host, is_broker_running: bool) -> Finding {
+    const FINDING_SUBJECT: &str = "io_uring";
     let executors = config.process.shards + 1;
     match &host.io_uring {
-        IoUring::Works => Finding::ok(SUBJECT, format!("{executors} executors start, with all operations")),
-        IoUring::Missing(why) if why.is_crowded_out && has_broker => Finding::ok(
-            SUBJECT,
+        IoUring::Works => Finding::ok(FINDING_SUBJECT, format!("{executors} executors start, with all operations")),
+        IoUring::Missing(why) if why.is_crowded_out && is_broker_running => Finding::ok(
+            FINDING_SUBJECT,
             "allowed, but the locked memory is in use; `chronik health` tells of the broker's mode",
         ),
         IoUring::Missing(why) if config.process.io_uring == IoUringUse::Required => Finding::failure(
-            SUBJECT,
+            FINDING_SUBJECT,
             format!("required, but the broker cannot use it, because {}", why.cause),
             why.remedy,
         ),
-        IoUring::Missing(why) => Finding::warning(SUBJECT, why.describe("the broker"), why.remedy),
-        IoUring::Failed(why) if has_broker => Finding::warning(
-            SUBJECT,
+        IoUring::Missing(why) => Finding::warning(FINDING_SUBJECT, why.describe("the broker"), why.remedy),
+        IoUring::Failed(why) if is_broker_running => Finding::warning(
+            FINDING_SUBJECT,
             format!("not tested, because no further executors start beside the running broker: {why}"),
             "check again while the broker is stopped",
         ),
         IoUring::Failed(why) => Finding::failure(
-            SUBJECT,
+            FINDING_SUBJECT,
             format!("{executors} executors do not start: {why}"),
             "raise the limits of open files and tasks, or lower --shards",
         ),
@@ -117,10 +118,10 @@ fn locked_memory(host: &Host, executors: usize) -> Finding {
     Finding::warning("locked memory", format!("{limit}, but the rings need up to {}", size(needed)), remedy)
 }
 
-fn tasks(host: &Host) -> Option<Finding> {
+fn judge_task_limit(host: &Host) -> Option<Finding> {
     let found =
-        format!("the limit is too low by about {}, so reads and writes wait for each other", host.tasks_shortfall);
-    (host.tasks_shortfall > 0).then(|| Finding::warning("tasks", found, "raise TasksMax, pids.max or ulimit -u"))
+        format!("the limit is too low by about {}, so reads and writes wait for each other", host.task_limit_shortfall);
+    (host.task_limit_shortfall > 0).then(|| Finding::warning("tasks", found, "raise TasksMax, pids.max or ulimit -u"))
 }
 
 fn memory(config: &Config, host: &Host) -> Finding {
@@ -143,7 +144,7 @@ fn governor(host: &Host) -> Finding {
             format!("{others}: processors slow down when idle, which adds latency"),
             "cpupower frequency-set --governor performance",
         )
-        .mended_by(["echo performance | tee /sys/devices/system/cpu/cpufreq/policy*/scaling_governor".into()]),
+        .with_fix_commands(["echo performance | tee /sys/devices/system/cpu/cpufreq/policy*/scaling_governor".into()]),
     }
 }
 
@@ -155,7 +156,7 @@ fn clock(host: &Host) -> Finding {
             "not synchronised: a wrong clock refuses records, or deletes them too early",
             "timedatectl set-ntp true, or install chrony",
         )
-        .mended_by(["timedatectl set-ntp true".into()]),
+        .with_fix_commands(["timedatectl set-ntp true".into()]),
         None => Finding::warning("clock", "this process may not ask whether it is synchronised", "see timedatectl"),
     }
 }
@@ -168,17 +169,18 @@ fn clock_source(source: &str) -> Finding {
     Finding::warning("clock source", format!("{source} is slow to read, and every request reads it"), remedy)
 }
 
-fn interrupts(Device { name, interrupts, near }: &Device) -> Finding {
-    let reached: BTreeSet<&usize> = interrupts.iter().flat_map(|(_, processors)| processors).collect();
-    let found = format!("{name} has {} on {}", count(interrupts.len(), "interrupt"), count(reached.len(), "processor"));
-    if 4 * reached.len() > interrupts.len().min(near.len()) {
+fn judge_interrupts(Device { name, cpus_by_irq, numa_local_cpus }: &Device) -> Finding {
+    let reached: BTreeSet<&usize> = cpus_by_irq.iter().flat_map(|(_, processors)| processors).collect();
+    let found =
+        format!("{name} has {} on {}", count(cpus_by_irq.len(), "interrupt"), count(reached.len(), "processor"));
+    if 4 * reached.len() > cpus_by_irq.len().min(numa_local_cpus.len()) {
         return Finding::ok("interrupts", found);
     }
-    let spread = interrupts.iter().zip(near.iter().cycle());
+    let spread = cpus_by_irq.iter().zip(numa_local_cpus.iter().cycle());
     Finding::warning(
         "interrupts",
         format!("{found}, so the work of its queues piles up there"),
         "install irqbalance, or spread them with the commands that `check --script` prints",
     )
-    .mended_by(spread.map(|((number, _), cpu)| format!("echo {cpu} > /proc/irq/{number}/smp_affinity_list")))
+    .with_fix_commands(spread.map(|((number, _), cpu)| format!("echo {cpu} > /proc/irq/{number}/smp_affinity_list")))
 }

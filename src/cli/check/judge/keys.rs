@@ -30,7 +30,7 @@ pub(super) fn judge(keys: &Keys) -> Vec<Finding> {
         Err(why) => failure(subject, why),
     };
     let users = keys.users.iter().map(|read| file("users", read));
-    let doubts = keys.kerberos_doubts.iter().map(|doubt| {
+    let doubts = keys.kerberos_warnings.iter().map(|doubt| {
         let (found, remedy) = split(doubt);
         Finding::warning("Kerberos", found, remedy)
     });

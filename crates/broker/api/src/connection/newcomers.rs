@@ -190,7 +190,7 @@ impl Newcomer<'_> {
         {
             drop(self.reserve(LARGE_HANDSHAKE_BYTES).await);
         }
-        let place = if step.is_hello { Some(self.all.new_handshakes.acquire(1).await) } else { None };
+        let place = if step.is_client_hello { Some(self.all.new_handshakes.acquire(1).await) } else { None };
         (pause, place)
     }
 

@@ -113,7 +113,8 @@ settings! {
         /// The file with the broker's keys for GSSAPI. The default is that of the Kerberos library, which `KRB5_KTNAME` sets.
         sasl_kerberos_keytab: Option<String> = "sasl.kerberos.keytab", PATH, None;
         /// The first component of the broker's Kerberos principals, as in `kafka/HOST@REALM`.
-        sasl_kerberos_service_name: String = "sasl.kerberos.service.name", Kind::Text(check_service), Some("kafka");
+        sasl_kerberos_service_name: String =
+            "sasl.kerberos.service.name", Kind::Text(check_kerberos_service_name), Some("kafka");
         /// How a Kerberos principal becomes a user's name: `RULE:[N:format](regex)s/regex/replacement/[g][LU]` or
         /// `DEFAULT`, separated by commas.
         sasl_kerberos_principal_to_local_rules: String =
@@ -168,7 +169,7 @@ fn check_store_type(text: &str) -> Result<(), String> {
     if is_known { Ok(()) } else { Err("give PEM, PKCS12 or JKS".into()) }
 }
 
-fn check_service(text: &str) -> Result<(), String> {
+fn check_kerberos_service_name(text: &str) -> Result<(), String> {
     if text.is_empty() || text.contains(['/', '@']) {
         return Err("give only the part of the principal before its slash, such as kafka".into());
     }

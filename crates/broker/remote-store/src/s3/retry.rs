@@ -56,7 +56,8 @@ impl Lane {
     }
 
     pub(super) fn request(&self, body_bytes: usize) -> Request<'_> {
-        let (progress, is_large) = (self.queue.join(), body_bytes >= LARGE_BYTES);
+        let progress = self.queue.track_request();
+        let is_large = body_bytes >= LARGE_BYTES;
         Request { lane: self, progress, is_large, failures: 0, refusals: 0, last_error: None }
     }
 }

@@ -15,26 +15,27 @@ use reqwest::Client;
 use super::transport;
 
 #[derive(Debug)]
-pub(super) struct Connector {
-    pub(super) limit: Duration,
+pub(super) struct CredentialsConnector {
+    pub(super) request_timeout: Duration,
 }
 
-impl HttpConnector for Connector {
+impl HttpConnector for CredentialsConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         // Keep the connect timeout that `object_store` asks for. It is one second if the machine may have no metadata
         // service.
         let asked = options.get_config_value(&ClientConfigKey::ConnectTimeout);
         let seconds = asked.and_then(|text| text.strip_suffix('s')?.parse().ok());
-        let builder = Client::builder().connect_timeout(seconds.map_or(self.limit, Duration::from_secs));
-        Ok(HttpClient::new(Transport(transport::client(builder.timeout(self.limit), options)?)))
+        let builder = Client::builder().connect_timeout(seconds.map_or(self.request_timeout, Duration::from_secs));
+        let client = transport::build_http_client(builder.timeout(self.request_timeout), options)?;
+        Ok(HttpClient::new(CredentialsTransport(client)))
     }
 }
 
 #[derive(Debug)]
-struct Transport(Client);
+struct CredentialsTransport(Client);
 
 #[async_trait::async_trait]
-impl HttpService for Transport {
+impl HttpService for CredentialsTransport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         // `object_store` retries errors of the kind `Request`. Every request for credentials is safe to repeat.
         let failed = |error: reqwest::Error| HttpError::new(HttpErrorKind::Request, error.without_url());

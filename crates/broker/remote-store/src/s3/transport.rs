@@ -114,12 +114,12 @@ pub(super) struct Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let builder = Client::builder().connect_timeout(self.connect_limit).tcp_user_timeout(UNACKNOWLEDGED_MAX);
-        Ok(HttpClient::new(Transport(client(builder, options)?)))
+        Ok(HttpClient::new(Transport(build_http_client(builder, options)?)))
     }
 }
 
 /// Builds an HTTP client with the proxy and TLS settings of the `AWS_` variables.
-pub(super) fn client(builder: ClientBuilder, options: &ClientOptions) -> object_store::Result<Client> {
+pub(super) fn build_http_client(builder: ClientBuilder, options: &ClientOptions) -> object_store::Result<Client> {
     let value = |key| options.get_config_value(&key);
     let failed = |error: reqwest::Error| object_store::Error::Generic { store: "S3", source: error.into() };
     let mut builder = builder

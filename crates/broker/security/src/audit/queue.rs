@@ -14,7 +14,7 @@ const BYTES_MAX: usize = 8 << 20;
 pub(super) struct Queue {
     /// An event without its resource, and the resources that it has happened to.
     runs: Vec<(Event, Vec<Option<String>>)>,
-    shares: BTreeMap<Source, SourceUsage>,
+    usage_by_source: BTreeMap<Source, SourceUsage>,
     bytes: usize,
 }
 
@@ -38,12 +38,13 @@ impl Queue {
     pub(super) fn push(&mut self, mut event: Event) {
         let principal = event.principal.clone().filter(|_| event.result != "failed");
         let mut source = Source { principal, kind: (event.event, event.result) };
-        match self.shares.contains_key(&source) {
+        match self.usage_by_source.contains_key(&source) {
             true => {}
             false if self.bytes >= BYTES_MAX => source = Source::default(),
             false => self.bytes += size_of::<(Source, SourceUsage)>() + length(&source.principal),
         }
-        let (share, resource) = (self.shares.entry(source).or_default(), event.resource.take());
+        let share = self.usage_by_source.entry(source).or_default();
+        let resource = event.resource.take();
         let run = share.last_run.filter(|run| self.runs[*run].0 == event);
         let bytes = size_of_val(&resource) + length(&resource) + if run.is_some() { 0 } else { size(&event) };
         if share.bytes + bytes > BYTES_MAX.saturating_sub(self.bytes) {
@@ -61,7 +62,7 @@ impl Queue {
 
     /// How many events of which principal have found no room.
     pub(super) fn dropped(&self) -> impl Iterator<Item = (Option<String>, u64)> {
-        let losers = self.shares.iter().filter(|(_, share)| share.dropped > 0);
+        let losers = self.usage_by_source.iter().filter(|(_, share)| share.dropped > 0);
         losers.map(|(source, share)| (source.principal.clone(), share.dropped))
     }
 

@@ -221,7 +221,7 @@ impl StreamToFollower {
             while self.state.borrow().moved.is_empty() {
                 self.offsets_moved.notified().await;
             }
-            rt.sleep(limits::REPLICA_QUIET).await;
+            rt.sleep(limits::HIGH_WATERMARK_DELAY_MAX).await;
         };
         or(self.wake_sender.notified(), stays_quiet).await;
     }
@@ -476,7 +476,7 @@ mod tests {
 
     #[test]
     fn offsets_wait_for_a_frame_unless_a_client_waits_for_them() {
-        assert_eq!(wait_after(|stream| stream.on_moved(ID, false)), Some(limits::REPLICA_QUIET));
+        assert_eq!(wait_after(|stream| stream.on_moved(ID, false)), Some(limits::HIGH_WATERMARK_DELAY_MAX));
         assert_eq!(wait_after(|stream| stream.on_moved(ID, true)), Some(Duration::ZERO));
         let with_new_reader = wait_after(|stream| {
             stream.on_moved(ID, false);
