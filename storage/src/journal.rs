@@ -38,14 +38,14 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::append_file::{ZEROS_BYTES, write_zeros};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
-use crate::drive::{DriveShare, Lane};
+use crate::drive::{BackgroundWork, DriveHandle};
 
 /// Largest size of an entry. If less than this is left in a file, the next entry goes to the other file.
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of entries that are written, but not known to be durable. Any of them may be missing after a crash.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 /// The new journals of all shards together take at most the disk's free space divided by this number.
-pub const FREE_SPACE_PARTS: u64 = 16;
+pub const FREE_SPACE_DIVISOR: u64 = 16;
 
 const RESERVE_NAME: &str = "journal-reserve";
 
@@ -77,7 +77,7 @@ struct Half {
     /// Position of the next entry.
     end: u64,
     /// Number of the entry at the start of the file; 0 if there is none.
-    first_number: u64,
+    first_entry_number: u64,
     lease: Lease,
 }
 
@@ -92,7 +92,7 @@ impl Journal {
     /// producers cannot forge an entry. If the disk is full, removes the files again.
     pub async fn create(
         disk: &Disk,
-        drive: &DriveShare,
+        drive: &DriveHandle,
         data_dir: &Path,
         shard: u32,
         bytes: u64,
@@ -104,7 +104,7 @@ impl Journal {
         );
         let dir = dir_of(data_dir);
         disk.create_dir_all(&dir).await?;
-        let paths = paths_of(data_dir, shard, secret);
+        let paths = file_paths(data_dir, shard, secret);
         let mut files = Vec::new();
         for path in &paths {
             match zeroed_file(disk, drive, path, bytes).await {
@@ -129,7 +129,7 @@ impl Journal {
             tracing::debug!("the journal has no reserve for a start on a full disk: {error}");
         }
         let files: [File; 2] = files.try_into().unwrap_or_else(|_| unreachable!("there are two paths"));
-        let halves = files.map(|file| Half { file, end: 0, first_number: 0, lease: Lease(Rc::new(())) });
+        let halves = files.map(|file| Half { file, end: 0, first_entry_number: 0, lease: Lease(Rc::new(())) });
         Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES }
     }
 
@@ -172,11 +172,12 @@ impl Journal {
     pub fn next_number(&self) -> u64 {
         self.next_number
     }
-    /// Returns an entry number below which no entry can be replayed any more, because the file that held those entries
-    /// has been overwritten; 0 if that is not certain yet. The result is valid only while no entry's write has failed.
-    pub fn overwritten_below(&self) -> u64 {
-        let is_durable = self.next_number - self.halves[self.current].first_number > ENTRIES_IN_FLIGHT_MAX as u64;
-        if is_durable { self.halves[1 - self.current].first_number } else { 0 }
+    /// Returns an entry number below which no entry can be replayed any more, because the journal has overwritten the
+    /// file that held those entries. Returns 0 while that overwrite may not be durable yet. The result is valid only
+    /// while no write of an entry has failed.
+    pub fn entries_overwritten_below(&self) -> u64 {
+        let is_durable = self.next_number - self.halves[self.current].first_entry_number > ENTRIES_IN_FLIGHT_MAX as u64;
+        if is_durable { self.halves[1 - self.current].first_entry_number } else { 0 }
     }
     /// Durably invalidates all entries, as if the journal had never been used. All leases must have been released
     /// ([`Journal::is_free`]), and the caller must not begin an entry until the returned future has completed.
@@ -205,7 +206,7 @@ impl Journal {
         let half = &mut self.halves[half];
         let position = half.end;
         if position == 0 {
-            half.first_number = self.next_number;
+            half.first_entry_number = self.next_number;
         }
         half.end += entry.padded_bytes() as u64;
         let plan = EntryPlan { file: half.file.clone(), position, buffer: entry.into_buffer(self.secret) };
@@ -238,11 +239,14 @@ impl EntryPlan {
 }
 
 /// Creates a file of zeros and flushes it, so that later writes to it need no commit of the file system's journal.
-async fn zeroed_file(disk: &Disk, drive: &DriveShare, path: &Path, bytes: u64) -> Result<File, DiskError> {
+async fn zeroed_file(disk: &Disk, drive: &DriveHandle, path: &Path, bytes: u64) -> Result<File, DiskError> {
     let file = disk.open(path, OpenMode::CreateNew).await?;
     file.allocate(0..bytes).await?;
-    let write =
-        |at| drive.claim(Lane::Transfer, ZEROS_BYTES as usize).run(write_zeros(&file, at..bytes.min(at + ZEROS_BYTES)));
+    let write = |at| {
+        drive
+            .claim(BackgroundWork::Transfer, ZEROS_BYTES as usize)
+            .run(write_zeros(&file, at..bytes.min(at + ZEROS_BYTES)))
+    };
     // Several writes run at once, because on a busy disk each write waits behind a flush cycle.
     let writes = stream::iter((0..bytes).step_by(ZEROS_BYTES as usize)).map(write).buffer_unordered(8);
     writes.collect::<Vec<_>>().await.into_iter().collect::<Result<(), _>>()?;
@@ -263,7 +267,7 @@ async fn reserve(disk: &Disk, data_dir: &Path, shard: u32, bytes: u64) -> Result
     disk.sync_dir(&dir).await
 }
 
-fn paths_of(data_dir: &Path, shard: u32, secret: u64) -> [PathBuf; 2] {
+fn file_paths(data_dir: &Path, shard: u32, secret: u64) -> [PathBuf; 2] {
     [0, 1].map(|half| dir_of(data_dir).join(format!("{shard:04}-{half}-{secret:016x}")))
 }
 

@@ -93,7 +93,7 @@ pub(crate) use file::parse_segment_name;
 pub use files::{Excerpt, LogFiles};
 pub(crate) use flush::FlushWritten;
 pub use flush::{FlushPlan, LogOutcome};
-pub use flush_state::JournalShare;
+pub use flush_state::JournalledEnd;
 pub use journalled::Unwritten;
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
 pub use open::{KnownPoints, OPENING_BYTES, OpenError, Opened, RecoveryReport};
@@ -163,7 +163,7 @@ pub struct Log {
     aborts: LogAborts,
     epochs: EpochCache,
     /// The memory of the segments' indexes, as charged to the shard's budget.
-    index_charge: Charge,
+    index_memory_charge: Charge,
     /// The error that took the log offline, until the process restarts. A shortage of space, descriptors or memory
     /// does not take a log offline.
     offline: Option<DiskError>,

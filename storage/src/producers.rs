@@ -29,7 +29,7 @@ use records::batch::BatchHeader;
 use smallvec::SmallVec;
 
 pub use budget::{BYTES_MAX, Usage, limit_memory, usage};
-pub(crate) use frozen::Frozen;
+pub(crate) use frozen::FrozenProducers;
 pub use snapshot::SnapshotError;
 pub use transactions::ProducerState;
 

@@ -13,7 +13,7 @@ use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 /// Contents are copied and written in pieces of this size, so that a large file does not block the core or the disk
 /// for long.
-const PIECE_BYTES: usize = 512 << 10;
+const WRITE_PIECE_BYTES: usize = 512 << 10;
 
 pub struct StagedFile {
     disk: Disk,
@@ -42,8 +42,8 @@ impl StagedFile {
     /// Creates the temporary file with `contents`. The caller flushes it.
     pub(crate) async fn create_with(&self, contents: &[u8]) -> Result<File, DiskError> {
         let file = self.create().await?;
-        for (index, piece) in contents.chunks(PIECE_BYTES).enumerate() {
-            file.write_at(IoBuffer::padded(piece).into(), (index * PIECE_BYTES) as u64).await?;
+        for (index, piece) in contents.chunks(WRITE_PIECE_BYTES).enumerate() {
+            file.write_at(IoBuffer::padded(piece).into(), (index * WRITE_PIECE_BYTES) as u64).await?;
         }
         if !contents.is_empty() {
             file.set_size(contents.len() as u64).await?;

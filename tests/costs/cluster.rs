@@ -136,8 +136,8 @@ impl Cluster {
             sum(&|broker| (0..SHARDS).map(|shard| broker.metrics.shard(shard).cross_shard_calls.get()).sum()),
             sum(&|broker| broker.shards.iter().map(|shard| self.runtime.sleep_count(*shard)).sum()),
             self.net.send_count(),
-            sum(&|broker| broker.disk.transfers().writes),
-            sum(&|broker| broker.disk.transfers().reads),
+            sum(&|broker| broker.disk.io_counts().writes),
+            sum(&|broker| broker.disk.io_counts().reads),
         ]
     }
 }

@@ -16,7 +16,7 @@ use model::{PartitionId, TopicId};
 use super::partitions::{is_of_other_tools, is_topic_name};
 use super::{DataDir, DataDirError, TEMPORARY_SUFFIX};
 use crate::disk::{Disk, DiskError, DiskErrorReason};
-use crate::drive::DriveShare;
+use crate::drive::DriveHandle;
 
 const METADATA: &str = "partition.metadata";
 
@@ -27,7 +27,7 @@ pub struct Home {
     /// The topic id to record when the directory is created; `None` if the directory already exists.
     awaits: Cell<Option<TopicId>>,
     /// The drive whose budget limits background reads and writes in this directory.
-    pub(crate) drive: DriveShare,
+    pub(crate) drive: DriveHandle,
 }
 
 impl Deref for Home {
@@ -41,7 +41,7 @@ impl Deref for Home {
 impl Home {
     /// A directory that exists.
     pub fn at(path: &Path) -> Home {
-        Home { path: path.to_owned(), awaits: Cell::new(None), drive: DriveShare::default() }
+        Home { path: path.to_owned(), awaits: Cell::new(None), drive: DriveHandle::default() }
     }
     /// A directory that does not exist yet, or holds no data. It will belong to this topic.
     pub(crate) fn missing(path: &Path, topic_id: TopicId) -> Home {
@@ -49,7 +49,7 @@ impl Home {
     }
     /// Makes background work on the directory's segments wait for this drive's budget.
     #[must_use]
-    pub fn on(self, drive: DriveShare) -> Home {
+    pub fn with_drive(self, drive: DriveHandle) -> Home {
         Home { drive, ..self }
     }
     /// Whether the directory exists.

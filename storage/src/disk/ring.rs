@@ -35,7 +35,8 @@ pub struct RingFile {
     file: DirectFile,
     path: PathBuf,
     fsync_covers: FsyncCovers,
-    /// The thread that flushes this file's device for all shards. Set only for files that serve as a flush barrier.
+    /// The thread that flushes the cache of this file's device for all shards. It is set only for a barrier file, which
+    /// is flushed to make the writes to other files of the device durable.
     flusher: OnceCell<Arc<Flusher>>,
 }
 

@@ -43,7 +43,7 @@ pub struct SimDisk {
 
 /// Counts the reads and writes of file data that were submitted to a simulated disk.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Transfers {
+pub struct IoCounts {
     pub reads: u64,
     pub writes: u64,
 }
@@ -188,8 +188,8 @@ impl SimDisk {
     pub fn error_count(&self) -> u64 {
         self.world.borrow().error_count
     }
-    pub fn transfers(&self) -> Transfers {
-        self.world.borrow().transfers
+    pub fn io_counts(&self) -> IoCounts {
+        self.world.borrow().io_counts
     }
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.world.borrow_mut().options.capacity_bytes = capacity_bytes;

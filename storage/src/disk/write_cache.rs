@@ -19,10 +19,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 pub(super) struct WriteCache {
     /// The open attribute `queue/write_cache`, if the device had no cache when it was opened.
     attribute: Option<File>,
-    opened: Instant,
-    /// The device counts as having no write cache until this many nanoseconds after `opened`. All shards use this
-    /// value, so only one of them needs to read the attribute again.
-    absent_until_ns: AtomicU64,
+    attribute_opened_at: Instant,
+    /// The device counts as having no write cache until this many nanoseconds after `attribute_opened_at`. All shards
+    /// use this value, so only one of them needs to read the attribute again.
+    known_absent_until_ns: AtomicU64,
 }
 
 impl WriteCache {
@@ -32,18 +32,18 @@ impl WriteCache {
 
     fn at(device: &Path) -> WriteCache {
         let attribute = File::open(queue(device).join("write_cache")).ok().filter(writes_through);
-        WriteCache { attribute, opened: Instant::now(), absent_until_ns: AtomicU64::new(0) }
+        WriteCache { attribute, attribute_opened_at: Instant::now(), known_absent_until_ns: AtomicU64::new(0) }
     }
 
     pub(super) fn is_volatile(&self) -> bool {
         let Some(attribute) = &self.attribute else { return true };
-        let now = self.opened.elapsed();
-        if now < Duration::from_nanos(self.absent_until_ns.load(Relaxed)) {
+        let now = self.attribute_opened_at.elapsed();
+        if now < Duration::from_nanos(self.known_absent_until_ns.load(Relaxed)) {
             return false;
         }
         let is_absent = writes_through(attribute);
         if is_absent {
-            self.absent_until_ns.store((now + CHECK_INTERVAL).as_nanos() as u64, Relaxed);
+            self.known_absent_until_ns.store((now + CHECK_INTERVAL).as_nanos() as u64, Relaxed);
         }
         !is_absent
     }

@@ -40,7 +40,7 @@ pub struct Entry {
     summed: usize,
 }
 
-/// One share of a journal entry, as replay reads it: bytes to write at a position of one segment.
+/// The data of one log in a journal entry, as replay reads it: bytes to write at a position of one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SegmentWrite {
     pub(super) partition: PartitionId,
@@ -177,8 +177,8 @@ pub(super) fn read_head(file: &[u8], at: usize, secret: u64) -> Option<EntryHead
 
 /// Parses the per-segment parts of the entry at `at..end`. Returns `None` if they do not fill the entry exactly, which
 /// never happens for an entry that the journal wrote.
-pub(super) fn read_shares(file: &[u8], at: usize, end: usize) -> Option<Vec<SegmentWrite>> {
-    let mut shares = Vec::new();
+pub(super) fn parse_segment_writes(file: &[u8], at: usize, end: usize) -> Option<Vec<SegmentWrite>> {
+    let mut writes = Vec::new();
     let mut at = at + HEADER_BYTES;
     while at < end {
         let topic_id = TopicId(Uuid::from_bytes(array(file, at)?));
@@ -191,7 +191,7 @@ pub(super) fn read_shares(file: &[u8], at: usize, end: usize) -> Option<Vec<Segm
             bytes: start..start + u32::from_be_bytes(array(file, at + 36)?) as usize,
         };
         at = share.bytes.end;
-        shares.push(share);
+        writes.push(share);
     }
-    (at == end).then_some(shares)
+    (at == end).then_some(writes)
 }

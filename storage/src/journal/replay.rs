@@ -96,7 +96,7 @@ pub async fn replay(
     if !names.is_empty() {
         disk.rename(&dir, &replayed).await?;
         disk.sync_dir(data_dir).await?;
-        match spare::keep_replayed(disk, &replayed, &dir).await {
+        match spare::move_replayed_to_spares(disk, &replayed, &dir).await {
             Err(error) if !error.is_shortage() => return Err(error.into()),
             // The moves of the spare files out of `replayed` must be durable before a journal writes to those files.
             // Otherwise a crash could move them back, and the next start would delete them with this directory.
@@ -166,7 +166,7 @@ pub struct Contents {
     first_number: u64,
     last_number: u64,
     end: usize,
-    shares: Vec<SegmentWrite>,
+    writes: Vec<SegmentWrite>,
     /// Sequence number and position of each valid entry after the consecutive run. Such entries may be new, or left
     /// over from an earlier use of the file.
     beyond: Vec<(u64, usize)>,
@@ -187,9 +187,11 @@ impl Contents {
     /// `bytes` are those of the file at `path`, whose name has the journal's secret.
     pub fn of(path: &Path, bytes: Vec<u8>) -> Contents {
         let secret = path.to_string_lossy().rsplit('-').next().and_then(|text| u64::from_str_radix(text, 16).ok());
-        let (first_number, last_number, end) = (0, 0, 0);
+        let first_number = 0;
+        let last_number = 0;
+        let end = 0;
         let mut contents =
-            Contents { path: path.to_owned(), bytes, first_number, last_number, end, shares: vec![], beyond: vec![] };
+            Contents { path: path.to_owned(), bytes, first_number, last_number, end, writes: vec![], beyond: vec![] };
         contents.decode(secret.unwrap_or_default());
         contents
     }
@@ -199,16 +201,17 @@ impl Contents {
     }
     /// Each piece with its partition and the base offset of its segment, in the order of writing.
     pub fn pieces(&self) -> impl Iterator<Item = ((PartitionId, i64), Piece<'_>)> {
-        self.shares.iter().map(|it| ((it.partition, it.segment), (it.position, &self.bytes[it.bytes.clone()])))
+        self.writes.iter().map(|it| ((it.partition, it.segment), (it.position, &self.bytes[it.bytes.clone()])))
     }
     fn decode(&mut self, secret: u64) {
         while let Some(head) = entry::read_head(&self.bytes, self.end, secret)
             && (self.end == 0 || head.number == self.last_number + 1)
-            && let Some(shares) = entry::read_shares(&self.bytes, self.end, head.end)
+            && let Some(writes) = entry::parse_segment_writes(&self.bytes, self.end, head.end)
         {
             self.first_number = if self.end == 0 { head.number } else { self.first_number };
-            (self.last_number, self.end) = (head.number, head.next);
-            self.shares.extend(shares);
+            self.last_number = head.number;
+            self.end = head.next;
+            self.writes.extend(writes);
         }
         for at in (self.end..self.bytes.len()).step_by(BLOCK_BYTES) {
             self.beyond.extend(entry::read_head(&self.bytes, at, secret).map(|head| (head.number, at)));

@@ -126,10 +126,10 @@ fn entries_count_as_overwritten_once_the_first_entry_over_them_cannot_be_in_flig
     let mut rig = Rig::new(1);
     // A file takes 33 of these entries.
     for _ in 0..=66 + ENTRIES_IN_FLIGHT_MAX {
-        assert!(rig.journal.overwritten_below() <= 1);
+        assert!(rig.journal.entries_overwritten_below() <= 1);
         rig.enter(&[(0, 0, 1, 5000)]);
     }
-    assert_eq!(rig.journal.overwritten_below(), 34);
+    assert_eq!(rig.journal.entries_overwritten_below(), 34);
     assert_eq!(rig.replay(), Ok((rig.journal.next_number() - 34) * 5000));
 }
 

@@ -37,22 +37,23 @@ pub struct Aborted {
 pub(super) struct LogAborts {
     /// The entries that are in memory.
     entries: AbortIndex,
-    /// The memory of all `entries`.
-    charge: Charge,
+    /// What all `entries` are charged to the shard's memory budget.
+    memory_charge: Charge,
     /// The memory of the entries whose transactions span segments. These entries can never leave the memory.
-    spanning_charge: Charge,
-    /// A repair has changed entries below this offset, and their `.txnindex` files are not written yet. Otherwise 0.
-    stale_files_end: i64,
+    cross_segment_charge: Charge,
+    /// The `.txnindex` files below this offset are outdated, because a repair has changed their entries in memory. 0 if
+    /// no file is outdated.
+    stale_txnindex_end_offset: i64,
 }
 
 impl LogAborts {
-    /// Charges nothing to the budgets before the first [`LogAborts::fit_budget`].
+    /// Charges nothing to the budgets before the first [`LogAborts::charge_and_page_out`].
     pub(super) fn new(entries: AbortIndex, budgets: &LogBudgets) -> LogAborts {
         LogAborts {
             entries,
-            charge: Charge::new(&budgets.aborts),
-            spanning_charge: Charge::new(&budgets.spanning_aborts),
-            stale_files_end: 0,
+            memory_charge: Charge::new(&budgets.aborts),
+            cross_segment_charge: Charge::new(&budgets.spanning_aborts),
+            stale_txnindex_end_offset: 0,
         }
     }
 
@@ -76,14 +77,20 @@ impl LogAborts {
     }
 
     /// Removes the entries below `compacted_end`, because compaction has removed the records of their transactions.
-    /// The first `clean_count` segments lie below that offset, and so have no entries left to load.
-    pub(super) fn remove_compacted(&mut self, compacted_end: i64, clean_count: usize, segments: &mut Segments) {
+    /// The first `compacted_segment_count` segments lie below that offset, and so have no entries left to load.
+    pub(super) fn remove_compacted(
+        &mut self,
+        compacted_end: i64,
+        compacted_segment_count: usize,
+        segments: &mut Segments,
+    ) {
         self.remove_below(compacted_end);
-        segments.iter_mut().take(clean_count).for_each(|segment| segment.aborts = Paging::InMemory);
+        segments.iter_mut().take(compacted_segment_count).for_each(|segment| segment.aborts = Paging::InMemory);
     }
 
-    /// Takes over the entries that a truncation has left. `paging` says where the entries of the oldest segments are;
-    /// those of all later segments are among `entries`.
+    /// Replaces the abort entries with those that remain after a truncation. `paging` says for each of the oldest
+    /// segments whether its entries are in memory or on disk. The entries of all later segments are in memory, among
+    /// `entries`.
     pub(super) fn on_truncated(&mut self, entries: AbortIndex, paging: Vec<Paging>, segments: &mut Segments) {
         self.entries = entries;
         let paging = paging.into_iter().chain(std::iter::repeat(Paging::InMemory));
@@ -92,12 +99,12 @@ impl LogAborts {
 
     /// The indexes of the segments whose `.txnindex` files must be written when the segment at `index` is sealed: that
     /// segment, and the later ones whose entries a repair has changed.
-    pub(super) fn files_to_write_with(&self, index: usize, segments: &Segments) -> Range<usize> {
-        index..index.max(segments.index_holding(self.stale_files_end - 1)) + 1
+    pub(super) fn txnindexes_to_write(&self, index: usize, segments: &Segments) -> Range<usize> {
+        index..index.max(segments.index_holding(self.stale_txnindex_end_offset - 1)) + 1
     }
-    /// Records that the files named by [`LogAborts::files_to_write_with`] are written.
-    pub(super) fn on_stale_files_written(&mut self) {
-        self.stale_files_end = 0;
+    /// Records that the files named by [`LogAborts::txnindexes_to_write`] are written.
+    pub(super) fn on_txnindexes_written(&mut self) {
+        self.stale_txnindex_end_offset = 0;
     }
 }
 
@@ -115,9 +122,9 @@ impl Log {
     }
 
     /// Where a read of `offsets` must end to have at most `count` abort markers, which is at least 1, and only records
-    /// whose entries are in memory: see [`Log::aborts_plan`].
+    /// whose entries are in memory: see [`Log::plan_aborts_load`].
     pub fn end_within_aborts(&self, offsets: Range<i64>, count: usize) -> i64 {
-        let end_offset = offsets.end.min(self.segments.loaded_aborts_end(offsets.start));
+        let end_offset = offsets.end.min(self.segments.loaded_aborts_end_offset(offsets.start));
         let mut markers = self.aborts.entries().marked_in(offsets.start..end_offset);
         markers.nth(count - 1).map_or(end_offset, |entry| entry.marker_offset + 1)
     }

@@ -117,7 +117,7 @@ impl Log {
         if self.offline.is_some() {
             return Err(AppendError::Offline);
         }
-        if self.flush.shortage().is_some() { Err(AppendError::NoSpace) } else { Ok(()) }
+        if self.flush.resource_shortage().is_some() { Err(AppendError::NoSpace) } else { Ok(()) }
     }
 
     /// Puts a batch at the end of the log. `header` is the header to be stored.

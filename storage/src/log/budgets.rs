@@ -55,7 +55,7 @@ impl Tally {
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
-    /// Must the shard call [`Log::fit_indexes`] or [`Log::fit_aborts`] on all logs?
+    /// Must the shard call [`Log::fit_indexes`] or [`Log::fit_aborts_to_budget`] on all logs?
     pub fn is_exceeded(&self) -> bool {
         self.bytes() > self.bytes_max
     }
@@ -93,24 +93,24 @@ impl Drop for Charge {
 impl Log {
     /// Thins the indexes if they take more than the log's share of a budget that is nearly used up.
     pub fn fit_indexes(&mut self) {
-        let Some(share) = self.index_charge.exceeded_share() else { return };
+        let Some(share) = self.index_memory_charge.exceeded_share() else { return };
         let each = share / self.segments.indexes().count().max(1);
         self.segments.iter_mut().flat_map(|segment| &mut segment.index).for_each(|index| index.shrink(each));
-        self.index_charge.set(self.segments.spare_index_bytes());
+        self.index_memory_charge.set(self.segments.freeable_index_bytes());
     }
 
     /// Charges the log's indexes and abort entries to their budgets anew, and shrinks them if they take too much. Call
     /// this after either has changed in size.
     pub(super) fn settle_budgets(&mut self) {
-        self.index_charge.set(self.segments.spare_index_bytes());
+        self.index_memory_charge.set(self.segments.freeable_index_bytes());
         self.fit_indexes();
-        self.fit_aborts();
+        self.fit_aborts_to_budget();
     }
 }
 
 impl Segments {
     /// The memory that thinning the segments' indexes could free.
-    fn spare_index_bytes(&self) -> usize {
+    fn freeable_index_bytes(&self) -> usize {
         self.indexes().map(SparseIndex::spare_bytes).sum()
     }
 

@@ -28,7 +28,7 @@ use hashbrown::HashMap;
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
 use crate::disk::{BLOCK_BYTES, DiskError, IoBuffer};
-use crate::drive::{DriveShare, Lane};
+use crate::drive::{BackgroundWork, DriveHandle};
 use growth::{Growth, Origin};
 
 /// Size of a page. A page is read as a whole.
@@ -46,7 +46,7 @@ pub struct ReadCache {
 
 /// (key of the file, index of the page).
 type PageId = (u64, u64);
-type ByPage<T> = HashMap<PageId, T, foldhash::fast::FixedState>;
+type PageMap<T> = HashMap<PageId, T, foldhash::fast::FixedState>;
 
 #[derive(Default)]
 struct State {
@@ -57,10 +57,9 @@ struct State {
     bytes: usize,
     /// Bytes that were read ahead, or are being read ahead, and are not used yet.
     ahead_bytes: usize,
-    pages: ByPage<Entry>,
+    pages: PageMap<Entry>,
     order: VecDeque<PageId>,
-    /// The file of each page in `order`.
-    files: ByPage<Weak<SegmentFile>>,
+    file_by_page: PageMap<Weak<SegmentFile>>,
 }
 
 enum Entry {
@@ -95,13 +94,13 @@ pub(super) struct Source {
     pub(super) key: u64,
     pub(super) end: u64,
     /// The drive whose budget for background work a read of this file waits for. By default, reads do not wait.
-    pub(super) drive: DriveShare,
+    pub(super) drive: DriveHandle,
 }
 
 impl Source {
     /// Captures the file's current key.
     pub(super) fn new(file: &Rc<SegmentFile>, end: u64) -> Source {
-        Source { file: Rc::clone(file), key: file.key.get(), end, drive: DriveShare::default() }
+        Source { file: Rc::clone(file), key: file.key.get(), end, drive: DriveHandle::default() }
     }
 }
 
@@ -129,7 +128,7 @@ impl ReadCache {
         let state = &mut *self.state.borrow_mut();
         state.bytes_max = bytes_max;
         state.growth.limit(spare_bytes);
-        state.remove_unreachable();
+        state.remove_unreachable_pages();
         state.shrink();
     }
     /// Number of bytes by which the cache has grown beyond its base size.
@@ -183,15 +182,16 @@ impl ReadCache {
     }
 
     async fn load(&self, source: &Source, index: u64, used: Use) -> Result<Page, DiskError> {
-        let (id, start) = ((source.key, index), index * PAGE_BYTES);
+        let id = (source.key, index);
+        let start = index * PAGE_BYTES;
         let wanted = (source.end - start).min(PAGE_BYTES) as usize;
         let ready = || poll_fn(|context| self.state.borrow_mut().find(id, wanted, used, context.waker()));
         if let Some(page) = ready().await {
             return Ok(page);
         }
-        // The page is not marked as loading while this read waits for the drive's budget. So an urgent reader, which
-        // producers wait for, can load the same page first.
-        let claim = source.drive.claim(Lane::Transfer, wanted);
+        // While this background read waits for the drive's budget, it does not mark the page as loading. An urgent read
+        // of the same page, which may hold up producers, can then load the page itself and need not wait too.
+        let claim = source.drive.claim(BackgroundWork::Transfer, wanted);
         claim.admitted().await;
         if let Some(page) = ready().await {
             return Ok(page);
@@ -201,7 +201,7 @@ impl ReadCache {
         let handle = source.file.open().await?;
         let read = claim.run(handle.read_at(start, wanted.next_multiple_of(BLOCK_BYTES))).await?;
         let page = Page { stable_bytes: wanted.min(read.len()), buffer: read.freeze() };
-        loading.done(&source.file, page.clone());
+        loading.finish_with(&source.file, page.clone());
         Ok(page)
     }
     /// The index of a sealed segment, from its files; `None` if they are missing or not valid.
@@ -265,7 +265,7 @@ impl State {
         if let Some(Entry::Loading(waiting)) = self.pages.insert(id, Entry::Ready(page, used)) {
             waiting.into_iter().for_each(Waker::wake);
         }
-        if self.files.insert(id, Rc::downgrade(file)).is_none() {
+        if self.file_by_page.insert(id, Rc::downgrade(file)).is_none() {
             self.order.push_back(id);
         }
         self.shrink();
@@ -285,11 +285,12 @@ impl State {
         }
     }
     /// Removes the pages that no new read can ask for, because their file was deleted, closed or truncated.
-    fn remove_unreachable(&mut self) {
-        let gone = self.files.extract_if(|(key, _), file| file.upgrade().is_none_or(|file| file.key.get() != *key));
+    fn remove_unreachable_pages(&mut self) {
+        let gone =
+            self.file_by_page.extract_if(|(key, _), file| file.upgrade().is_none_or(|file| file.key.get() != *key));
         let gone = Vec::from_iter(gone.map(|(id, _)| id));
         if !gone.is_empty() {
-            self.order.retain(|id| self.files.contains_key(id));
+            self.order.retain(|id| self.file_by_page.contains_key(id));
             gone.into_iter().for_each(|id| self.remove(id));
         }
     }
@@ -305,7 +306,7 @@ impl State {
                 }
                 entry => {
                     let is_unread = matches!(entry, Some(Entry::Ready(_, Use::Written)));
-                    self.files.remove(&id);
+                    self.file_by_page.remove(&id);
                     self.growth.on_dropped(id, if is_unread { Origin::Written } else { Origin::Read });
                     self.remove(id);
                 }
@@ -332,7 +333,7 @@ impl Loading<'_> {
         }
         Loading { cache, id, used }
     }
-    fn done(self, file: &Rc<SegmentFile>, page: Page) {
+    fn finish_with(self, file: &Rc<SegmentFile>, page: Page) {
         self.cache.state.borrow_mut().insert(self.id, file, page, self.used);
     }
 }

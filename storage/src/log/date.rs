@@ -15,7 +15,7 @@ use super::sparse::SparseIndex;
 use crate::disk::{BLOCK_BYTES, OpenMode};
 
 /// The step of maintenance that reads the timestamps of a sealed segment.
-pub(super) struct Date {
+pub(super) struct ReadTimestamps {
     file: Rc<SegmentFile>,
     bytes: u64,
 }
@@ -28,9 +28,9 @@ pub(super) struct Timestamps {
     max: Option<i64>,
 }
 
-impl Date {
-    pub(super) fn of(segment: &Segment) -> Date {
-        Date { file: Rc::clone(&segment.file), bytes: segment.bytes }
+impl ReadTimestamps {
+    pub(super) fn of(segment: &Segment) -> ReadTimestamps {
+        ReadTimestamps { file: Rc::clone(&segment.file), bytes: segment.bytes }
     }
 
     pub(super) async fn execute(&self) -> Result<Timestamps, StepError> {

@@ -40,9 +40,15 @@ pub(super) struct NoteFirstSeen {
 }
 
 impl NoteFirstSeen {
-    /// Returns a step that stores all first-seen times, if one is missing for a segment that has stopped growing. This
-    /// includes an active segment written by an earlier process, because it is rolled before the next append.
-    pub(super) fn due(segments: &Segments, stored: &FirstSeen, disk: &Disk, dir: &Rc<Home>) -> Option<NoteFirstSeen> {
+    /// Returns the maintenance step that stores, for each segment without timestamps, when the broker first saw it. The
+    /// step is due if that time is not stored yet for a segment that has stopped growing. An active segment from an
+    /// earlier process counts as such a segment, because it is rolled before the next append.
+    pub(super) fn plan_if_due(
+        segments: &Segments,
+        stored: &FirstSeen,
+        disk: &Disk,
+        dir: &Rc<Home>,
+    ) -> Option<NoteFirstSeen> {
         let has_no_timestamp = |segment: &&Segment| segment.bytes > 0 && segment.max_timestamp == Some(-1);
         let active_base_offset = segments.active().base_offset;
         let grows = |segment: &Segment| segment.in_use && segment.base_offset == active_base_offset;
@@ -55,7 +61,7 @@ impl NoteFirstSeen {
         is_due.then(|| NoteFirstSeen { disk: disk.clone(), dir: Rc::clone(dir), times })
     }
 
-    /// Records the times that the executed step has stored.
+    /// Notes in `stored` the first-seen times that this step has written to disk.
     pub(super) fn apply(self, stored: &mut FirstSeen) {
         *stored = self.times;
     }

@@ -119,12 +119,14 @@ impl Log {
     /// retries [`Log::flush_plan`] after a while.
     #[inline]
     pub fn needs_flush(&self) -> bool {
-        self.flush.shortage().is_none() && self.is_writable() && self.flush.planned_end_offset() < self.log_end_offset
+        self.flush.resource_shortage().is_none()
+            && self.is_writable()
+            && self.flush.planned_end_offset() < self.log_end_offset
     }
     /// The shortage (space, a descriptor or memory) that stopped the last flush. Appends are refused while there is
     /// one; the caller may try [`Log::flush_plan`] again after a while.
     pub fn shortage(&self) -> Option<&DiskError> {
-        self.flush.shortage()
+        self.flush.resource_shortage()
     }
     /// Whether the log's own files lack batches, and a write to them may begin now.
     pub(super) fn can_write(&self) -> bool {
@@ -154,11 +156,12 @@ impl Log {
         let file = Rc::clone(&last.file);
         let mut end_offset = last.end_offset;
         let mut used_end = last.end_position();
-        if self.flush.shortage().is_some()
-            && let Some(journalled) = self.flush.durable_only_in_journal()
+        if self.flush.resource_shortage().is_some()
+            && let Some(journalled) = self.flush.journal_only_end()
             && (position..=used_end).contains(&journalled.end_position)
         {
-            // The space for the batches in the journal is allocated, so they can be written even when the disk is full.
+            // The last write has failed for lack of a resource, so write only the batches that the journal already has.
+            // Their space in the segment file is allocated, so this write succeeds even on a full disk.
             let memory = blocks.pieces().concat();
             blocks = IoBuffer::padded(&memory[..(journalled.end_position - position) as usize]).into();
             end_offset = journalled.end_offset;
@@ -166,7 +169,7 @@ impl Log {
         }
         let write = position..position + blocks.bytes() as u64;
         let allocate = allocate::due(write, file.allocated_end.get(), self.config.segment_bytes);
-        self.flush.begin_write(end_offset);
+        self.flush.begin_segment_write(end_offset);
         self.last_used = Some(Moment::at(monotonic_ms));
         let reused =
             file.reused().inspect(|reused| reused.mark.on_planned(blocks.clone(), position, used_end, end_offset));
@@ -185,7 +188,7 @@ impl Log {
     /// Applies the outcome of a flush cycle. Returns the new flushed end offset, which has not moved if there is a
     /// [`Log::shortage`]. After an error the log stays offline.
     pub fn apply_flush(&mut self, outcome: LogOutcome) -> Result<i64, DiskError> {
-        self.flush.end_write(outcome.end_offset, &outcome.result);
+        self.flush.end_segment_write(outcome.end_offset, &outcome.result);
         match outcome.result {
             Ok(()) => {}
             Err(error) if error.is_shortage() => return Ok(self.flush.durable_end_offset()),

@@ -14,7 +14,7 @@ use model::PartitionId;
 
 use super::clock::Moment;
 use super::file::FileState;
-use super::{FlushPlan, JournalShare, Log};
+use super::{FlushPlan, JournalledEnd, Log};
 use crate::disk::BLOCK_BYTES;
 use crate::journal::{Entry, Lease};
 
@@ -25,11 +25,12 @@ pub struct Unwritten {
     pub bytes: usize,
     /// The number of the log's newest journal entry, if the journal has records that the file lacks.
     pub newest_entry: Option<u64>,
-    /// Whether the journal cannot reuse its next file until this log has written back.
+    /// Whether the journal is waiting for this log: it cannot reuse its next file until the log has written the batches
+    /// in that file to its segment file.
     pub is_awaited: bool,
-    /// Whether the write-back should come soon. Either the segment's allocated space is running out, without which the
-    /// log cannot use the journal. Or a rolled segment or a save waits for the write-back, which holds up retention,
-    /// compaction and uploads.
+    /// Whether the journalled batches should be written to the segment file soon, for one of two reasons. The file's
+    /// allocated space is running out, and the log can use the journal only within that space. Or a rolled segment or a
+    /// producer snapshot waits for this write, which holds up retention, compaction and uploads.
     pub is_pressing: bool,
     /// Whether [`Log::write_back_plan`] has a plan now.
     pub can_write: bool,
@@ -57,21 +58,21 @@ impl Log {
     }
     /// Adds the [`Log::journal_bytes`] to the entry. `None`: the log needs a [`Log::flush_plan`] instead. The caller
     /// passes the outcomes of a log's shares to [`Log::apply_journalled`], in order.
-    pub fn journal(&mut self, id: PartitionId, entry: &mut Entry, monotonic_ms: i64) -> Option<JournalShare> {
+    pub fn journal(&mut self, id: PartitionId, entry: &mut Entry, monotonic_ms: i64) -> Option<JournalledEnd> {
         let bytes = self.journal_bytes()?;
         let position = self.next_share_position();
         let active = self.segments.active();
         if !entry.add(id, active.base_offset, position, bytes, self.tail.since(&active.file, position)) {
             return None;
         }
-        let share = JournalShare { end_offset: self.log_end_offset, end_position: active.bytes };
+        let share = JournalledEnd { end_offset: self.log_end_offset, end_position: active.bytes };
         self.flush.begin_journal_write(share, entry.number());
         self.last_used = Some(Moment::at(monotonic_ms));
         Some(share)
     }
     /// Records that the journal entry for `share` is durable, and keeps its file from being reused by the `lease`.
     /// Without a lease the entry has failed, and so must all later ones. Returns the new flushed end offset.
-    pub fn apply_journalled(&mut self, share: JournalShare, lease: Option<&Lease>) -> i64 {
+    pub fn apply_journalled(&mut self, share: JournalledEnd, lease: Option<&Lease>) -> i64 {
         match lease {
             Some(lease) => {
                 self.flush.on_journal_written(share, lease);
@@ -99,7 +100,7 @@ impl Log {
             newest_entry: self.is_owed(None).then_some(self.flush.newest_journal_entry()),
             is_awaited: awaited.is_some() && self.is_owed(awaited),
             is_pressing: (may_grow && active.bytes + lacking >= allocated_end) || holds_up_maintenance,
-            can_write: self.can_write() && !self.needs_flush() && self.flush.shortage().is_none(),
+            can_write: self.can_write() && !self.needs_flush() && self.flush.resource_shortage().is_none(),
         }
     }
     /// Plans the write-back of what the log has in the journal. The caller executes the plan once all flush cycles that
@@ -110,7 +111,7 @@ impl Log {
 
     /// Does the journal have records that the log's own files lack? With a `lease`, only that journal file counts.
     pub fn is_owed(&self, lease: Option<&Lease>) -> bool {
-        self.flush.holds_lease(lease)
+        self.flush.holds_journal_lease(lease)
     }
     /// Number of the newest journal entry that contains data of this log; 0 if there is none. After a truncation, this
     /// log's data in the entries up to that number must not be replayed.

@@ -14,15 +14,15 @@ use super::Log;
 use super::aborts::{AbortsDone, AbortsPlan};
 use super::clock::Moment;
 use super::compact::StoreProgress;
-use super::date::{Date, Timestamps};
+use super::date::{ReadTimestamps, Timestamps};
 use super::file::FileState;
 use super::first_seen::NoteFirstSeen;
-use super::name::Name;
+use super::name::RenamePrepared;
 use super::replace::Replace;
 use super::retain::{CreateFile, Remove};
-use super::reuse::cut::Cut;
+use super::reuse::cut::CutReusedFile;
 use super::reuse::{Discard, Spare};
-use super::roll::Prepare;
+use super::roll::PrepareFile;
 use super::save::Save;
 use super::seal::Seal;
 use crate::disk::DiskError;
@@ -35,17 +35,17 @@ pub struct MaintenancePlan {
 }
 
 enum Step {
-    Name(Name),
-    Prepare(Prepare),
+    RenamePrepared(RenamePrepared),
+    PrepareFile(PrepareFile),
     Seal(Seal),
     Save(Save),
     Remove(Remove),
-    Cut(Cut),
+    CutReusedFile(CutReusedFile),
     Discard(Discard),
     Replace(Box<Replace>),
     CreateFile(CreateFile),
     LoadAborts(Box<AbortsPlan>),
-    Date(Date),
+    ReadTimestamps(ReadTimestamps),
     NoteFirstSeen(NoteFirstSeen),
     StoreProgress(StoreProgress),
 }
@@ -58,17 +58,17 @@ pub struct MaintenanceDone {
 
 /// An executed step and its result.
 enum StepDone {
-    Name,
-    Prepare(Prepare),
+    RenamePrepared,
+    PrepareFile(PrepareFile),
     Seal(Seal, i64),
     Save(Save),
     Remove(Option<Spare>),
-    Cut,
+    CutReusedFile,
     Discard,
     Replace(Box<Replace>),
     CreateFile,
     LoadAborts(AbortsDone),
-    Date(Date, Timestamps),
+    ReadTimestamps(ReadTimestamps, Timestamps),
     NoteFirstSeen(NoteFirstSeen),
     StoreProgress(StoreProgress),
 }
@@ -116,17 +116,19 @@ impl MaintenancePlan {
     }
     pub async fn execute(self) -> MaintenanceDone {
         let outcome = match self.step {
-            Step::Name(step) => step.execute().await.map(|()| StepDone::Name),
-            Step::Prepare(step) => step.execute().await.map(|()| StepDone::Prepare(step)),
+            Step::RenamePrepared(step) => step.execute().await.map(|()| StepDone::RenamePrepared),
+            Step::PrepareFile(step) => step.execute().await.map(|()| StepDone::PrepareFile(step)),
             Step::Seal(step) => step.execute().await.map(|max_timestamp| StepDone::Seal(step, max_timestamp)),
             Step::Save(mut step) => step.execute().await.map(|()| StepDone::Save(step)),
             Step::Remove(step) => step.execute().await.map(StepDone::Remove),
-            Step::Cut(step) => step.execute().await.map(|()| StepDone::Cut),
+            Step::CutReusedFile(step) => step.execute().await.map(|()| StepDone::CutReusedFile),
             Step::Discard(step) => step.execute().await.map(|()| StepDone::Discard),
             Step::Replace(mut step) => step.execute().await.map(|()| StepDone::Replace(step)),
             Step::CreateFile(step) => step.execute().await.map(|()| StepDone::CreateFile),
             Step::LoadAborts(step) => Ok(StepDone::LoadAborts(step.execute().await)),
-            Step::Date(step) => step.execute().await.map(|timestamps| StepDone::Date(step, timestamps)),
+            Step::ReadTimestamps(step) => {
+                step.execute().await.map(|timestamps| StepDone::ReadTimestamps(step, timestamps))
+            }
             Step::NoteFirstSeen(step) => step.execute().await.map(|()| StepDone::NoteFirstSeen(step)),
             Step::StoreProgress(step) => step.execute().await.map(|()| StepDone::StoreProgress(step)),
         };
@@ -162,7 +164,7 @@ impl Log {
         let step = self.step_due(now)?;
         let needs_space = matches!(
             step,
-            Step::Prepare(_) | Step::Seal(_) | Step::Save(_) | Step::NoteFirstSeen(_) | Step::StoreProgress(_)
+            Step::PrepareFile(_) | Step::Seal(_) | Step::Save(_) | Step::NoteFirstSeen(_) | Step::StoreProgress(_)
         );
         Some(MaintenancePlan { step, pause_if_postponed: self.maintenance.begin_step(needs_space, now) })
     }
@@ -178,20 +180,23 @@ impl Log {
         if paused.is_some() {
             return if self.maintenance.may_have_chores() { self.freeing_step_due(now) } else { None };
         }
-        if let Some(step) = Prepare::due(&self.segments, self.prepared.is_some(), &self.spares, &self.config) {
-            return Some(Step::Prepare(step));
+        if let Some(step) =
+            PrepareFile::plan_if_due(&self.segments, self.prepared.is_some(), &self.spares, &self.config)
+        {
+            return Some(Step::PrepareFile(step));
         }
         let chore = if self.maintenance.may_have_chores() { self.chore_due(now) } else { None };
         chore.or_else(|| self.save_due(now).map(Step::Save))
     }
     /// Returns a due step that helps to free disk space and needs none itself.
     fn freeing_step_due(&mut self, now: Moment) -> Option<Step> {
-        if let Some(step) = Name::due(&self.segments, self.flush.files_end_offset()) {
-            return Some(Step::Name(step));
+        if let Some(step) = RenamePrepared::plan_if_due(&self.segments, self.flush.files_end_offset()) {
+            return Some(Step::RenamePrepared(step));
         }
-        // A reused file must lose its old bytes first: the later steps assume that a rolled segment has none.
-        if let Some(step) = Cut::due(&self.segments, self.flush.files_end_offset()) {
-            return Some(Step::Cut(step));
+        // A segment in a reused file is first cut to its real size. The later steps assume that a rolled segment's file
+        // has no leftover bytes from its previous use.
+        if let Some(step) = CutReusedFile::plan_if_due(&self.segments, self.flush.files_end_offset()) {
+            return Some(Step::CutReusedFile(step));
         }
         if let Some(step) = self.remove_due(now) {
             return Some(Step::Remove(step));
@@ -199,17 +204,17 @@ impl Log {
         if let Some(step) = self.replace_due() {
             return Some(Step::Replace(step));
         }
-        let undated = self.retention.undated_segment(&self.segments, &self.config);
+        let undated = self.retention.segment_of_unknown_age(&self.segments, &self.config);
         if let Some(segment) = undated.or_else(|| self.undated_for_compaction()) {
-            return Some(Step::Date(Date::of(segment)));
+            return Some(Step::ReadTimestamps(ReadTimestamps::of(segment)));
         }
-        if let Some(step) = CreateFile::due(&self.segments, &self.retention, self.flush.files_end_offset()) {
+        if let Some(step) = CreateFile::plan_if_due(&self.segments, &self.retention, self.flush.files_end_offset()) {
             return Some(Step::CreateFile(step));
         }
-        self.load_aborts_due().map(Step::LoadAborts)
+        self.plan_requested_aborts_load().map(Step::LoadAborts)
     }
-    /// Returns a step for a segment other than the active one. If no step is due or waiting, later calls of
-    /// [`Log::maintenance_plan`] skip this search.
+    /// Searches the closed segments for a maintenance step that is due, such as renaming, sealing or removing one. If
+    /// none is due, and none will become due by itself, later calls of [`Log::maintenance_plan`] skip this search.
     fn chore_due(&mut self, now: Moment) -> Option<Step> {
         if let Some(step) = self.freeing_step_due(now) {
             return Some(step);
@@ -217,20 +222,20 @@ impl Log {
         if let Some(step) = self.seal_due() {
             return Some(Step::Seal(step));
         }
-        if let Some(step) = self.load_aborts_due() {
+        if let Some(step) = self.plan_requested_aborts_load() {
             return Some(Step::LoadAborts(step));
         }
-        if let Some(step) = NoteFirstSeen::due(&self.segments, &self.first_seen, &self.disk, &self.dir) {
+        if let Some(step) = NoteFirstSeen::plan_if_due(&self.segments, &self.first_seen, &self.disk, &self.dir) {
             return Some(Step::NoteFirstSeen(step));
         }
-        if let Some(step) = StoreProgress::due(&self.compacted, &self.disk, &self.dir) {
+        if let Some(step) = StoreProgress::plan_if_due(&self.compacted, &self.disk, &self.dir) {
             return Some(Step::StoreProgress(step));
         }
-        let is_any_waiting = !self.segments.closed().all(|segment| segment.has_files)
+        let is_any_chore_blocked = !self.segments.closed().all(|segment| segment.has_files)
             || self.segments.active().file.place.get() == FileState::Prepared
             || !self.compacted.is_stored()
             || self.awaits_deletion();
-        self.maintenance.on_no_chore_due(is_any_waiting);
+        self.maintenance.on_no_chore_due(is_any_chore_blocked);
         None
     }
 
@@ -240,7 +245,7 @@ impl Log {
         match done.outcome.and_then(|step| self.apply_step(step)) {
             Ok(()) => Ok(()),
             Err(StepError::Disk(error)) if error.can_be_retried() => {
-                let is_first = self.maintenance.postpone(done.pause_if_postponed);
+                let is_first = self.maintenance.begin_pause(done.pause_if_postponed);
                 Err(MaintenanceError::Postponed { error, is_first })
             }
             Err(error) => Err(self.on_step_failed(error)),
@@ -249,8 +254,8 @@ impl Log {
 
     fn apply_step(&mut self, done: StepDone) -> Result<(), StepError> {
         match done {
-            StepDone::Name | StepDone::Cut => {}
-            StepDone::Prepare(step) => self.prepared = Some(step.apply(&mut self.spares)),
+            StepDone::RenamePrepared | StepDone::CutReusedFile => {}
+            StepDone::PrepareFile(step) => self.prepared = Some(step.apply(&mut self.spares)),
             StepDone::Seal(step, max_timestamp) => step.apply(max_timestamp, &mut self.segments, &mut self.aborts),
             StepDone::Save(step) => self.on_saved(step),
             StepDone::Remove(spare) => self.on_removed(spare),
@@ -260,7 +265,7 @@ impl Log {
             StepDone::LoadAborts(done) => {
                 self.aborts.apply_or_mark_lost(done, &mut self.segments, &mut self.maintenance)?
             }
-            StepDone::Date(step, timestamps) => step.apply(timestamps, &mut self.segments),
+            StepDone::ReadTimestamps(step, timestamps) => step.apply(timestamps, &mut self.segments),
             StepDone::NoteFirstSeen(step) => step.apply(&mut self.first_seen),
             StepDone::StoreProgress(step) => step.apply(&mut self.compacted),
         }

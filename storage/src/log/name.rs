@@ -12,16 +12,17 @@ use super::maintenance::StepError;
 use super::segments::Segments;
 
 /// Renames the file and flushes its directory.
-pub(super) struct Name {
+pub(super) struct RenamePrepared {
     file: Rc<SegmentFile>,
 }
 
-impl Name {
-    /// Returns a step for the segment in `prepared.log`, once the log's files are durable up to that segment's start.
-    pub(super) fn due(segments: &Segments, files_end_offset: i64) -> Option<Name> {
+impl RenamePrepared {
+    /// Returns the maintenance step that renames `prepared.log` after the segment which it holds. The step is due once
+    /// all earlier segments are durable in their files.
+    pub(super) fn plan_if_due(segments: &Segments, files_end_offset: i64) -> Option<RenamePrepared> {
         let segment = segments.iter().rfind(|segment| segment.file.place.get() == FileState::Prepared)?;
         let is_due = segment.base_offset <= files_end_offset;
-        is_due.then(|| Name { file: Rc::clone(&segment.file) })
+        is_due.then(|| RenamePrepared { file: Rc::clone(&segment.file) })
     }
 
     pub(super) async fn execute(&self) -> Result<(), StepError> {

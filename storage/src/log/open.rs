@@ -257,7 +257,7 @@ impl Log {
             producers,
             aborts: LogAborts::new(aborts, budgets),
             epochs,
-            index_charge: Charge::new(&budgets.indexes),
+            index_memory_charge: Charge::new(&budgets.indexes),
             offline: None,
             last_used: None,
             config,

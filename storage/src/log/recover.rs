@@ -76,7 +76,8 @@ pub(super) struct Recovery<'a> {
     pub(super) report: RecoveryReport,
 }
 
-/// The scan has already checked that only zeros follow the last batch.
+/// Records that the scan has found only zeros after the last batch, so that recovery need not check the file's end
+/// again.
 struct CleanEnd {
     /// The partial last block.
     block: Option<IoBuffer>,
@@ -124,8 +125,8 @@ impl<'a> Recovery<'a> {
             self.first_seen = first_seen::read(self.disk, self.dir).await?;
         }
         loop {
-            self.begin().await?;
-            self.scan_all().await?;
+            self.load_saved_state().await?;
+            self.scan_to_log_end().await?;
             // A snapshot beyond the log's end includes batches that are gone: a truncation of the log was interrupted.
             match self.found.snapshots.pop_if(|offset| *offset > self.end_offset) {
                 Some(offset) => self.useless_snapshots.push(offset),
@@ -133,7 +134,7 @@ impl<'a> Recovery<'a> {
             }
         }
         self.epochs.truncate_from_end(self.end_offset + 1);
-        self.rebuilds_aborts |= self.has_only_segments() && self.producers.transactions_start().is_some();
+        self.rebuilds_aborts |= self.has_only_segment_files() && self.producers.transactions_start().is_some();
         // An interrupted truncation may have left a file with entries beyond the end. It must be kept up to date.
         let files = &self.found.abort_indexes;
         if let Some(base_offset) = if self.rebuilds_aborts { files.first() } else { files.last() } {
@@ -142,8 +143,8 @@ impl<'a> Recovery<'a> {
         self.saved.snapshots = std::mem::take(&mut self.found.snapshots);
         self.saved.bytes_since = self.report.scanned_bytes;
         self.finish().await?;
-        self.replace_epochs().await?;
-        self.replace_snapshots().await
+        self.trim_epoch_checkpoint().await?;
+        self.replace_useless_snapshots().await
     }
 
     /// Overwrites the bytes after the log's end with zeros, flushes the scanned segments, and reads the partial last

@@ -41,16 +41,18 @@ pub trait Donor {
     fn standing(&self) -> Standing;
 }
 
-/// How far a repair trusts a donor that answers that it has deleted the wanted offsets. A deletion may have reached
-/// only that donor and then have failed, so the other replicas may still need those records.
+/// How far a repair trusts a *donor*, a replica or store that is asked for the damaged offsets, when the donor answers
+/// that it has deleted them. A deletion may have reached only that donor and then have failed, so the other replicas
+/// may still need those records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Standing {
-    /// The donor is the leader or the remote store. Its deletion counts at once, because every replica takes over its
-    /// start offset.
+    /// The donor is the leader or the remote store. If it has deleted the offsets, the repair accepts at once that they
+    /// are gone, because every replica takes over this donor's log start offset.
     Decisive,
-    /// The donor is in sync. Its deletion counts once all donors have answered, and none has supplied the offsets.
+    /// The donor is an in-sync follower. If it has deleted the offsets, the repair accepts that they are gone only once
+    /// all donors have answered, and none has supplied them.
     InSync,
-    /// The donor is out of sync. Its deletion never counts.
+    /// The donor is out of sync. The repair ignores that it has deleted the offsets.
     Stale,
 }
 
@@ -90,8 +92,8 @@ pub struct Repair {
     /// The damaged offsets of the segment. Empty until [`Repair::survey`] has checked it.
     holes: Vec<Range<i64>>,
     stage: Stage,
-    /// Whether the repair has taken intact offsets from donors too, to resolve a conflict of compactions. It does so
-    /// only once, because the other replicas go on compacting.
+    /// Whether the repair has been widened to fetch undamaged offsets from other replicas too, because those replicas
+    /// have compacted the segment differently. A repair widens only once, because the other replicas go on compacting.
     has_widened: bool,
     has_transactions: bool,
     /// Does the log know the outcomes of the segment's transactions without their markers?
@@ -324,7 +326,7 @@ impl Log {
         let saved = (0..self.segments.len() - 1).take_while(|index| self.segment_end_offset(*index) <= limit).count();
         let count = self.replaceable(saved);
         self.saved.is_awaited |= saved <= index;
-        (index < count && self.segments.demand_aborts_for_repair(index, &mut self.maintenance)).then(|| {
+        (index < count && self.segments.check_or_request_repair_aborts(index, &mut self.maintenance)).then(|| {
             let claim = self.segments.claim();
             LogFiles { outcomes: self.outcomes(index), ..self.files(0..count, claim) }
         })

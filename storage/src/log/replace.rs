@@ -267,8 +267,8 @@ impl Log {
         if let Some(index) = index.filter(|_| replace.is_wanted) {
             let indexes = index..index + replace.replacement.old.len();
             let is_ready = match replace.replacement.author {
-                Author::Repair(..) => self.segments.demand_aborts_for_repair(index, &mut self.maintenance),
-                Author::Compaction(_) => self.segments.demand_aborts(indexes, &mut self.maintenance),
+                Author::Repair(..) => self.segments.check_or_request_repair_aborts(index, &mut self.maintenance),
+                Author::Compaction(_) => self.segments.check_or_request_aborts(indexes, &mut self.maintenance),
             };
             if !is_ready {
                 self.segments.queue(*replace);

@@ -26,7 +26,7 @@ impl Log {
         {
             return;
         }
-        self.tail.shrink();
+        self.tail.shrink_to_last_block();
         self.cursors = Default::default();
         for segment in self.segments.iter_mut() {
             segment.file.close();

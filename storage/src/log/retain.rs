@@ -64,10 +64,11 @@ pub(super) struct CreateFile {
 
 impl CreateFile {
     /// Returns a step if the active segment needs a file, and all earlier segments are durable in their own files.
-    pub(super) fn due(segments: &Segments, retention: &Retention, files_end_offset: i64) -> Option<CreateFile> {
+    pub(super) fn plan_if_due(segments: &Segments, retention: &Retention, files_end_offset: i64) -> Option<CreateFile> {
         let active = segments.active();
         let is_due = retention.wants_active_file && active.file.place.get() == FileState::Missing;
-        // A segment with a successor is taken to be complete: the journal is not replayed into it.
+        // The file must wait for the earlier segments: replay assumes that a segment with a successor on disk is
+        // complete, and would not restore its missing records from the journal.
         (is_due && files_end_offset >= active.base_offset).then(|| CreateFile { file: Rc::clone(&active.file) })
     }
 
@@ -92,14 +93,16 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    /// Were records with the timestamp `newest_ms` older than the retention time at the last [`Log::look_over`]?
+    /// Whether records with the timestamp `newest_ms` had exceeded the retention time when retention was last checked
+    /// ([`Log::look_over`]).
     fn is_expired(&self, newest_ms: i64, config: &LogConfig) -> bool {
         let age_ms = self.now_ms.saturating_sub(newest_ms);
         config.retention_ms.is_some_and(|max| age_ms > max)
     }
 
-    /// A segment whose age is not known, although retention or the limit of the disk needs it.
-    pub(super) fn undated_segment<'a>(&self, segments: &'a Segments, config: &LogConfig) -> Option<&'a Segment> {
+    /// Returns a segment whose timestamps must be read, because retention by time or the freeing of disk space needs
+    /// its age.
+    pub(super) fn segment_of_unknown_age<'a>(&self, segments: &'a Segments, config: &LogConfig) -> Option<&'a Segment> {
         let is_undated = |segment: &Segment| segment.has_files && segment.max_timestamp.is_none();
         let mut wanted = segments.iter().take_while(|it| it.base_offset < self.wants_ages_below);
         if let Some(segment) = wanted.find(|segment| is_undated(segment)) {

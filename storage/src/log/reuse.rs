@@ -8,7 +8,7 @@
 //! *Not here*: the proof of where the new batches end (`ends`), recovery (`left`).
 //!
 //! ```text
-//!          Remove               Prepare                           roll, Name                  roll, Cut
+//!          Remove             PrepareFile                    roll, RenamePrepared        roll, CutReusedFile
 //! 10.log ─────────► 10.spare ──────────► prepared.log.<id>.reused ──────────► 90.log.<id>.reused ──────────► 90.log
 //!                       └──────── Discard ────────┘
 //! ```
@@ -193,7 +193,7 @@ impl Log {
 
     fn may_keep_deleted(&mut self, now: Moment) -> bool {
         let is_allowed = self.spares.shared.as_ref().is_some_and(|shared| shared.is_allowed.get());
-        is_allowed && self.flush.shortage().is_none() && !self.saved.is_closing() && !self.is_idle(now)
+        is_allowed && self.flush.resource_shortage().is_none() && !self.saved.is_closing() && !self.is_idle(now)
     }
 
     /// The spare file that a deleted segment becomes. A log keeps as many as it fills before they expire.

@@ -22,15 +22,20 @@ const NO_OFFSET: i64 = -1;
 const UNSEALED_MAX: usize = 4;
 
 /// Creates `prepared.log`, from a spare file if possible.
-pub(super) struct Prepare {
+pub(super) struct PrepareFile {
     file: Rc<SegmentFile>,
     spare: Option<Spare>,
 }
 
-impl Prepare {
+impl PrepareFile {
     /// Returns a step that prepares the next segment's file once the active segment is half full. A log without new
     /// batches needs no such file.
-    pub(super) fn due(segments: &Segments, is_prepared: bool, spares: &Spares, config: &LogConfig) -> Option<Prepare> {
+    pub(super) fn plan_if_due(
+        segments: &Segments,
+        is_prepared: bool,
+        spares: &Spares,
+        config: &LogConfig,
+    ) -> Option<PrepareFile> {
         let active = segments.active();
         let is_near = active.in_use && active.bytes >= config.segment_bytes / 2;
         // The log's first flush creates the directory.
@@ -40,10 +45,11 @@ impl Prepare {
         if segments.iter().any(|segment| segment.file.place.get() == FileState::Prepared) {
             return None;
         }
-        Some(Prepare { file: active.file.sibling(NO_OFFSET, FileState::Prepared), spare: spares.newest() })
+        Some(PrepareFile { file: active.file.sibling(NO_OFFSET, FileState::Prepared), spare: spares.newest() })
     }
 
-    /// Returns the file that the executed step has prepared, and tells `spares` whether it is one of theirs.
+    /// Returns the file that this step has prepared for the next segment. If the step has tried to reuse the file of a
+    /// deleted segment, tells `spares` whether that worked.
     pub(super) fn apply(self, spares: &mut Spares) -> Rc<SegmentFile> {
         if self.spare.is_some() {
             spares.on_tried(self.file.is_reused());

@@ -18,7 +18,7 @@ use super::maintenance::StepError;
 use super::small::{self, Replacement};
 use crate::data_dir::home::Home;
 use crate::disk::Disk;
-use crate::producers::Frozen;
+use crate::producers::FrozenProducers;
 
 /// Producers and epochs are saved after a roll or after `SAVE_BYTES`, but at most once per `SAVE_INTERVAL_MS`.
 const SAVE_BYTES: u64 = 32 << 20;
@@ -29,11 +29,12 @@ const INDEX_WORTH_BYTES: u64 = 96 << 10;
 /// An idle log with less than `INDEX_WORTH_BYTES` of unsaved records is saved only after it has been idle this long.
 /// Such a save takes about eight writes and hardly speeds up the next start. It is done at all so that a shutdown need
 /// not save every log that was ever used.
-const DORMANT_MS: i64 = 3_600_000;
+const SMALL_LOG_SAVE_IDLE_MS: i64 = 3_600_000;
 /// Limits how often a busy log saves a large producer table: the log may write one byte of snapshot for this many bytes
 /// of appended records.
 const RECORD_BYTES_PER_SNAPSHOT_BYTE: u64 = 32;
-/// A log may also write this many bytes of producer snapshot for each millisecond since its last save.
+/// Lets a log with few appends save a large producer table now and then: for each millisecond since its last save, the
+/// log may write this many bytes of snapshot.
 const SNAPSHOT_BYTES_PER_MS: u64 = 50;
 const SNAPSHOTS_KEPT: usize = 2;
 pub(super) const EPOCHS_NAME: &str = "leader-epoch-checkpoint";
@@ -47,7 +48,7 @@ pub(super) struct Taken {
     files: Vec<Replacement>,
     has_snapshot: bool,
     /// The producers for the snapshot, until they are encoded.
-    producers: Option<Box<Frozen>>,
+    producers: Option<Box<FrozenProducers>>,
     /// The epochs that `files` contains, if they have changed.
     epochs: Option<EpochCache>,
 }
@@ -83,7 +84,8 @@ impl Saved {
     pub(super) fn is_closing(&self) -> bool {
         self.is_closing
     }
-    /// Whether a captured state cannot be written yet, because the log's files are not durable up to its offset.
+    /// Whether a captured snapshot of the log's producers and epochs must wait to be written, because the segment files
+    /// are not yet durable up to the snapshot's offset.
     pub(super) fn awaits_flush(&self, files_end_offset: i64) -> bool {
         self.taken.as_ref().is_some_and(|taken| taken.offset > files_end_offset)
     }
@@ -142,8 +144,8 @@ impl Log {
         }
         let has_rolled = self.recovery_point < self.segments.active().base_offset;
         let is_due = (has_rolled || self.saved.bytes_since >= SAVE_BYTES)
-            && self.saved.at.is_none_or(|at| self.affords_save(now.ms_since(at)));
-        let is_dormant = self.last_used.is_some_and(|at| now.ms_since(at) >= DORMANT_MS);
+            && self.saved.at.is_none_or(|at| self.is_snapshot_worth_saving(now.ms_since(at)));
+        let is_dormant = self.last_used.is_some_and(|at| now.ms_since(at) >= SMALL_LOG_SAVE_IDLE_MS);
         let is_idle = self.is_idle(now) && (has_rolled || is_dormant || self.saved.bytes_since >= INDEX_WORTH_BYTES);
         (is_due || is_idle || self.saved.is_closing || self.saved.is_awaited)
             && self.segments.active().file.place.get() != FileState::Prepared
@@ -152,12 +154,12 @@ impl Log {
 
     /// Whether enough records were appended, or enough time has passed, since the last save to justify writing the
     /// producer snapshot again. If the deletion of a segment waits for the save, `SAVE_INTERVAL_MS` is enough.
-    fn affords_save(&self, passed_ms: i64) -> bool {
-        if passed_ms < SAVE_INTERVAL_MS {
+    fn is_snapshot_worth_saving(&self, since_save_ms: i64) -> bool {
+        if since_save_ms < SAVE_INTERVAL_MS {
             return false;
         }
-        let earned =
-            self.saved.bytes_since / RECORD_BYTES_PER_SNAPSHOT_BYTE + passed_ms.unsigned_abs() * SNAPSHOT_BYTES_PER_MS;
+        let earned = self.saved.bytes_since / RECORD_BYTES_PER_SNAPSHOT_BYTE
+            + since_save_ms.unsigned_abs() * SNAPSHOT_BYTES_PER_MS;
         earned >= self.producers.snapshot_bytes_min() as u64 || self.awaits_deletion()
     }
 

@@ -11,7 +11,7 @@ use model::transaction::Marker;
 use records::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
-use crate::drive::{DriveShare, Lane};
+use crate::drive::{BackgroundWork, DriveHandle};
 
 /// Minimum and maximum size of the read window. Each window is twice as large as the previous one. A rarely used log
 /// needs only small ones: it holds just a few batches and the least space that is allocated after them.
@@ -53,7 +53,7 @@ pub(super) struct Scanner {
     /// Is this a search for damage? It reads less at a time, and takes blocks that the device cannot read for zeros.
     pub(super) seeks_damage: bool,
     /// The drive whose budget for background work the scanner's reads wait for. By default, they do not wait.
-    pub(super) drive: DriveShare,
+    pub(super) drive: DriveHandle,
 }
 
 impl Scanner {
@@ -69,7 +69,7 @@ impl Scanner {
             newest_epoch: None,
             epochs: EpochCache::default(),
             seeks_damage: false,
-            drive: DriveShare::default(),
+            drive: DriveHandle::default(),
         }
     }
     pub(super) fn file_bytes(&self) -> u64 {
@@ -203,12 +203,13 @@ impl Scanner {
     /// Reads the blocks with `bytes` from `position`, and further ones up to `window_bytes` in all.
     async fn read_window(&mut self, position: u64, bytes: usize, window_bytes: usize) -> Result<(), DiskError> {
         self.window = None;
-        let (start, end) = (position - position % BLOCK_BYTES as u64, position + bytes as u64);
+        let start = position - position % BLOCK_BYTES as u64;
+        let end = position + bytes as u64;
         // A few bad blocks at the end of a file must not fill a window of their own: see `read_blocks`.
         let left = (self.file_bytes - start) as usize;
         let ahead = if left <= (2 * window_bytes).min(WINDOW_BYTES_MAX) { left } else { window_bytes };
         let wanted = ahead.max((end - start) as usize).next_multiple_of(BLOCK_BYTES);
-        let read = match self.drive.claim(Lane::Upkeep, wanted).run(self.file.read_at(start, wanted)).await {
+        let read = match self.drive.claim(BackgroundWork::Upkeep, wanted).run(self.file.read_at(start, wanted)).await {
             Err(error) if self.seeks_damage && !error.is_shortage() => {
                 self.read_blocks(start, wanted).await.ok_or(error)
             }

@@ -55,7 +55,7 @@ impl Seal {
 
     /// Marks the segment as sealed, unless it has left the log meanwhile. `max_timestamp` is from [`Seal::execute`].
     pub(super) fn apply(&self, max_timestamp: i64, segments: &mut Segments, aborts: &mut LogAborts) {
-        aborts.on_stale_files_written();
+        aborts.on_txnindexes_written();
         if let Some(segment) = segments.iter_mut().find(|segment| Rc::ptr_eq(&segment.file, &self.file)) {
             segment.has_files = true;
             segment.file.is_sealed.set(true);
@@ -84,8 +84,8 @@ impl Log {
         if end_offset > self.flush.files_end_offset() || self.segments[index].file.place.get() != FileState::Named {
             return None;
         }
-        let with_stale = self.aborts.files_to_write_with(index, &self.segments);
-        if !self.segments.demand_aborts(with_stale.clone(), &mut self.maintenance) {
+        let with_stale = self.aborts.txnindexes_to_write(index, &self.segments);
+        if !self.segments.check_or_request_aborts(with_stale.clone(), &mut self.maintenance) {
             return None;
         }
         let segment = &self.segments[index];

@@ -31,7 +31,7 @@ pub(super) const FLUSH_BYTES_MAX: usize = (2 << 20) + (64 << 10);
 /// A chunk is larger than this only for a batch that needs it.
 const CHUNK_BYTES_MAX: usize = 128 << 10;
 /// A search for an offset checks this many of the newest chunks before it falls back to a binary search.
-const RECENT_CHUNKS: usize = 8;
+const LINEAR_SEARCH_CHUNKS: usize = 8;
 /// Minimum distance between two entries of `Chunk::sparse_index`.
 const INDEX_INTERVAL_BYTES: usize = 4096;
 
@@ -66,12 +66,12 @@ pub(super) struct Chunk {
     pub(super) end_offset: i64,
     /// Base offset and index of some of the batches, so that a search need not visit every batch.
     sparse_index: SmallVec<[(i64, usize); 4]>,
-    /// The sum of the capacities of all earlier chunks, including dropped ones. The memory of consecutive chunks is
-    /// then one subtraction.
-    memory_before: usize,
-    /// The shard's stamp for when the chunk got its last batch. The shard evicts the chunks with the lowest stamps
-    /// first. `None` from an append until the next [`super::Log::stamp_tail`].
-    stamp: Option<u64>,
+    /// The sum of the capacities of all earlier chunks, including dropped ones. With this running total, one
+    /// subtraction gives the memory of any range of chunks.
+    earlier_chunks_bytes: usize,
+    /// When the chunk got its last batch, as a number that the shard assigns and never decreases. The shard evicts the
+    /// chunks with the lowest stamps first. `None` from an append until the next [`super::Log::stamp_tail`].
+    last_append_stamp: Option<u64>,
 }
 
 impl Chunk {
@@ -89,8 +89,8 @@ impl Chunk {
             base_offset: end_offset,
             end_offset,
             sparse_index: SmallVec::new(),
-            memory_before: 0,
-            stamp: Some(0),
+            earlier_chunks_bytes: 0,
+            last_append_stamp: Some(0),
         }
     }
     pub(super) fn end_position(&self) -> u64 {
@@ -121,8 +121,8 @@ impl Chunk {
     fn capacity(&self) -> usize {
         self.memory.bytes().len()
     }
-    fn memory_end(&self) -> usize {
-        self.memory_before + self.capacity()
+    fn cumulative_bytes(&self) -> usize {
+        self.earlier_chunks_bytes + self.capacity()
     }
     fn holds_room_for(&self, bytes: usize) -> bool {
         // A chunk is written whole, and recovery allows a larger torn write only for a single batch.
@@ -189,11 +189,11 @@ impl Tail {
     pub(super) fn start_offset(&self, log_end_offset: i64) -> i64 {
         self.chunks.front().map_or(log_end_offset, |chunk| chunk.base_offset)
     }
-    /// The number of chunks that end at or below `offset`. Most offsets are near the end, and a binary search would read
-    /// older chunks, which have left the processor's cache.
-    fn chunks_below(&self, offset: i64) -> usize {
+    /// The number of chunks that end at or below `offset`. The newest chunks are checked first, because most offsets
+    /// are near the log's end. A binary search would touch older chunks, which have left the processor's cache.
+    fn chunk_count_below(&self, offset: i64) -> usize {
         let is_below = |chunk: &Chunk| chunk.end_offset <= offset;
-        match self.chunks.iter().rev().take(RECENT_CHUNKS).position(is_below) {
+        match self.chunks.iter().rev().take(LINEAR_SEARCH_CHUNKS).position(is_below) {
             Some(later) => self.chunks.len() - later,
             None => self.chunks.partition_point(is_below),
         }
@@ -220,11 +220,12 @@ impl Tail {
         }
         let last = self.chunks.back_mut().expect("there is an open chunk");
         assert_eq!(last.end_position(), end_position, "the tail ends elsewhere than its segment");
-        let (at, end) = (last.used, last.used + batch.len());
+        let at = last.used;
+        let end = last.used + batch.len();
         let Memory::Open(buffer) = &mut last.memory else { unreachable!("the last chunk is open") };
         self.unwritten_bytes += batch.len();
         self.readers.on_appended(batch.len());
-        last.stamp = None;
+        last.last_append_stamp = None;
         last.used = end;
         last.end_offset = header.end_offset();
         if last.sparse_index.last().is_none_or(|(_, indexed)| at - indexed >= INDEX_INTERVAL_BYTES) {
@@ -237,14 +238,17 @@ impl Tail {
     fn begin_chunk(&mut self, file: &Rc<SegmentFile>, end_position: u64, end_offset: i64, mut buffer: IoBuffer) {
         let partial = (end_position % BLOCK_BYTES as u64) as usize;
         let start = end_position - partial as u64;
-        let (mut first, mut base_offset, mut sparse_index) = (partial, end_offset, SmallVec::new());
+        let mut first = partial;
+        let mut base_offset = end_offset;
+        let mut sparse_index = SmallVec::new();
         if partial > 0 {
             let last = self.chunks.back_mut().expect("the partial last block is in memory");
             assert_eq!(last.end_position(), end_position, "the tail ends elsewhere than its segment");
             let shift = (start - last.start) as usize;
             buffer[..partial].copy_from_slice(&last.memory.bytes()[shift..last.used]);
             if last.first >= shift {
-                (first, base_offset) = (last.first - shift, last.base_offset);
+                first = last.first - shift;
+                base_offset = last.base_offset;
                 sparse_index.extend(last.sparse_index.iter().map(|(offset, at)| (*offset, at - shift)));
                 self.chunks.pop_back();
             }
@@ -252,8 +256,9 @@ impl Tail {
         if let Some(last) = self.chunks.back_mut() {
             last.seal();
         }
-        let memory_before = self.chunks.back().map_or(0, Chunk::memory_end);
-        let (memory, file) = (Memory::Open(buffer), Rc::clone(file));
+        let earlier_chunks_bytes = self.chunks.back().map_or(0, Chunk::cumulative_bytes);
+        let memory = Memory::Open(buffer);
+        let file = Rc::clone(file);
         self.chunks.push_back(Chunk {
             file,
             start,
@@ -263,8 +268,8 @@ impl Tail {
             base_offset,
             end_offset,
             sparse_index,
-            memory_before,
-            stamp: None,
+            earlier_chunks_bytes,
+            last_append_stamp: None,
         });
     }
 
@@ -308,10 +313,13 @@ impl Tail {
         (batches, next_offset)
     }
     fn find(&self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (SmallVec<[Found; 4]>, i64) {
-        let (mut runs, mut next_offset, mut left) = (SmallVec::new(), offsets.start, bytes_max);
-        let first = self.chunks_below(offsets.start);
+        let mut runs = SmallVec::new();
+        let mut next_offset = offsets.start;
+        let mut left = bytes_max;
+        let first = self.chunk_count_below(offsets.start);
         for (chunk, index) in self.chunks.range(first..).take_while(|it| it.base_offset < offsets.end).zip(first..) {
-            let (bytes, start) = (chunk.memory.bytes(), chunk.find(next_offset.max(chunk.base_offset)));
+            let bytes = chunk.memory.bytes();
+            let start = chunk.find(next_offset.max(chunk.base_offset));
             let (end, end_offset) = chunk.run(start, offsets.end, left, at_least_one && runs.is_empty());
             if runs.is_empty() && BatchHeader::parse(&bytes[start..]).is_ok_and(|header| header.is_gap()) {
                 let mut copy = bytes[start..end].to_vec();
@@ -323,7 +331,8 @@ impl Tail {
             } else if end > start {
                 runs.push(Found::Stored { chunk: index, part: start..end });
             }
-            (left, next_offset) = (left.saturating_sub(end - start), next_offset.max(end_offset));
+            left = left.saturating_sub(end - start);
+            next_offset = next_offset.max(end_offset);
             if end < chunk.used {
                 break;
             }
@@ -355,7 +364,7 @@ impl Tail {
     /// Number of bytes from the batch containing `offset` up to `limit_end`.
     pub(super) fn bytes_between(&self, offset: i64, limit_end: i64) -> usize {
         let mut bytes = 0;
-        let first = self.chunks_below(offset);
+        let first = self.chunk_count_below(offset);
         for chunk in self.chunks.range(first..).take_while(|chunk| chunk.base_offset < limit_end) {
             let start = chunk.find(offset.max(chunk.base_offset));
             bytes += chunk.run(start, limit_end, usize::MAX, false).0 - start;

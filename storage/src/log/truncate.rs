@@ -20,7 +20,7 @@ use super::first_seen::FIRST_SEEN_NAME;
 use super::index_files::skip_to;
 use super::maintenance::{MaintenanceError, StepError};
 use super::recover::read_block;
-use super::reuse::cut::Cut;
+use super::reuse::cut::CutReusedFile;
 use super::save::{EPOCHS_NAME, Saved};
 use super::scan::Scanner;
 use super::segment::Segment;
@@ -125,7 +125,7 @@ impl TruncatePlan {
             self.loads.pop();
         }
         for file in self.kept.iter().map(|(file, _)| file).chain(&self.removed) {
-            Cut(Rc::clone(file)).execute().await?;
+            CutReusedFile(Rc::clone(file)).execute().await?;
         }
         let mut ended = self.find_end().await?;
         self.remove_segments().await?;
@@ -309,7 +309,7 @@ impl Log {
             rebuilds_producers: false,
             markers_complete_from: self.segments[0].base_offset.max(self.compacted.current.compacted_end),
             sealed_count,
-            loads: (sealed_count..=last).filter_map(|index| self.plan_aborts_of(index)).collect(),
+            loads: (sealed_count..=last).filter_map(|index| self.plan_segment_aborts_load(index)).collect(),
         }))
     }
 

@@ -21,7 +21,7 @@ const _: () = assert!(BYTES_MAX as u64 <= SMALL_FILE_BYTES_MAX);
 const FORGOTTEN_SHARE: usize = 8;
 /// An eviction ranks at most about this many producers. If there are more, it estimates from a sample how long a
 /// producer must have been idle to be evicted.
-const SAMPLE_MAX: usize = 4096;
+const EVICTION_SAMPLE_MAX: usize = 4096;
 /// Minimum interval between warnings about evicted producers.
 const REPORT_INTERVAL_MS: u64 = 600_000;
 
@@ -122,13 +122,13 @@ impl Budget {
         let tables: Vec<Rc<RefCell<Known>>> = self.tables.borrow().values().filter_map(Weak::upgrade).collect();
         let producers: usize = tables.iter().map(|known| known.borrow().producers.len()).sum();
         // If every sampled producer has an open transaction, and so cannot be evicted, all producers are ranked.
-        let strides = [1 + producers / SAMPLE_MAX, 1];
-        let Some(last) = strides.into_iter().find_map(|stride| last_to_forget(&tables, stride)) else { return 0 };
+        let strides = [1 + producers / EVICTION_SAMPLE_MAX, 1];
+        let Some(last) = strides.into_iter().find_map(|stride| eviction_cutoff(&tables, stride)) else { return 0 };
         let mut count = 0;
         for (table, known) in tables.iter().enumerate() {
             let mut known = known.borrow_mut();
             let clock = known.clock;
-            let forgotten = known.forget(|id, producer| rank(table, clock, id, producer) <= last);
+            let forgotten = known.forget(|id, producer| eviction_rank(table, clock, id, producer) <= last);
             known.evicted_id_max = known.evicted_id_max.max(forgotten.id_max);
             self.bytes.set(self.bytes.get() - forgotten.bytes);
             count += forgotten.count;
@@ -154,19 +154,19 @@ impl Budget {
 
 /// The order in which producers are evicted, lowest first: by idle time (longest first), then by the order of their
 /// last writes, the index of their table, and their id. No two producers have the same rank.
-type Rank = (Reverse<i64>, u64, usize, i64);
+type EvictionRank = (Reverse<i64>, u64, usize, i64);
 
-fn rank(table: usize, clock: Clock, id: i64, producer: &Producer) -> Rank {
-    (Reverse(producer.idle_ms(clock)), producer.last_written_order, table, id)
+fn eviction_rank(table_index: usize, clock: Clock, id: i64, producer: &Producer) -> EvictionRank {
+    (Reverse(producer.idle_ms(clock)), producer.last_written_order, table_index, id)
 }
 
 /// Samples one in `stride` producers, and returns the rank up to which producers must be evicted so that one in
 /// `FORGOTTEN_SHARE` goes. `None`: the sample has no producer that can be evicted.
-fn last_to_forget(tables: &[Rc<RefCell<Known>>], stride: usize) -> Option<Rank> {
+fn eviction_cutoff(tables: &[Rc<RefCell<Known>>], stride: usize) -> Option<EvictionRank> {
     let tables = Vec::from_iter(tables.iter().map(|known| known.borrow()));
     let all = tables.iter().enumerate().flat_map(|(table, known)| known.producers.iter().map(move |it| (table, it)));
     let sample = all.step_by(stride).filter(|(_, (_, producer))| producer.open_since().is_none());
-    let mut ranks = Vec::from_iter(sample.map(|(table, (id, it))| rank(table, tables[table].clock, *id, it)));
+    let mut ranks = Vec::from_iter(sample.map(|(table, (id, it))| eviction_rank(table, tables[table].clock, *id, it)));
     let index = ranks.len().div_ceil(FORGOTTEN_SHARE).checked_sub(1)?;
     Some(*ranks.select_nth_unstable(index).1)
 }

@@ -5,37 +5,37 @@
 
 use std::collections::HashSet;
 
-use super::snapshot::PRODUCER_BYTES_MIN;
+use super::snapshot::ENCODED_PRODUCER_BYTES_MIN;
 use super::{Known, Producer, ProducerTable, SnapshotError, budget};
 use crate::disk::Disk;
 
 /// The shard itself encodes or decodes a snapshot up to this size, because that is quick. A larger snapshot goes to
 /// another thread.
-const INLINE_BYTES_MAX: usize = 64 << 10;
+const ON_SHARD_SNAPSHOT_BYTES_MAX: usize = 64 << 10;
 
 /// An unchanging copy of a log's producer table, which is cheap to take and can be sent to another thread.
-pub(crate) struct Frozen(Known);
+pub(crate) struct FrozenProducers(Known);
 
 impl ProducerTable {
-    pub(crate) fn freeze(&self) -> Frozen {
-        Frozen(self.known.borrow().clone())
+    pub(crate) fn freeze(&self) -> FrozenProducers {
+        FrozenProducers(self.known.borrow().clone())
     }
 
     pub(crate) fn snapshot_bytes_min(&self) -> usize {
-        self.len() * PRODUCER_BYTES_MIN
+        self.len() * ENCODED_PRODUCER_BYTES_MIN
     }
 
     /// Decodes a snapshot like [`ProducerTable::from_bytes`], but a large one on another thread.
     pub(crate) async fn decode(disk: &Disk, snapshot: Vec<u8>) -> Result<ProducerTable, SnapshotError> {
-        let known = unblock_if_large(disk, snapshot.len(), move || Known::decode(&snapshot)).await?;
+        let known = offload_if_large(disk, snapshot.len(), move || Known::decode(&snapshot)).await?;
         Ok(ProducerTable::within(budget::of_this_thread(), known))
     }
 }
 
-impl Frozen {
+impl FrozenProducers {
     /// Encodes a snapshot like [`ProducerTable::to_bytes`], but a large one on another thread.
     pub(crate) async fn encode(self, disk: &Disk) -> Vec<u8> {
-        unblock_if_large(disk, self.0.producers.len() * PRODUCER_BYTES_MIN, move || self.0.encode()).await
+        offload_if_large(disk, self.0.producers.len() * ENCODED_PRODUCER_BYTES_MIN, move || self.0.encode()).await
     }
 
     /// The last offsets of each producer's remembered batches and of its last marker. Compaction keeps the headers of
@@ -47,10 +47,10 @@ impl Frozen {
     }
 }
 
-async fn unblock_if_large<T: Send + 'static>(
+async fn offload_if_large<T: Send + 'static>(
     disk: &Disk,
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    if bytes > INLINE_BYTES_MAX { disk.unblock(work).await } else { work() }
+    if bytes > ON_SHARD_SNAPSHOT_BYTES_MAX { disk.unblock(work).await } else { work() }
 }

@@ -12,7 +12,7 @@ type Entries<V> = hashbrown::HashMap<i64, V, foldhash::fast::FixedState>;
 /// A chunk is split in two when it has this many entries. Each half then just fills a hash map of 512 buckets.
 const CHUNK_ENTRIES_MAX: usize = 896;
 /// A chunk is shrunk, or merged with its neighbour, when it has room for this many times its entries.
-const ROOM_MAX: usize = 4;
+const CAPACITY_TO_LEN_MAX: usize = 4;
 
 #[derive(Clone, Debug)]
 pub(super) struct ChunkedMap<V> {
@@ -50,16 +50,16 @@ impl<V: Clone> ChunkedMap<V> {
         self.iter().map(|(_, value)| value)
     }
 
-    fn index_of(&self, id: i64) -> usize {
+    fn chunk_index_of(&self, id: i64) -> usize {
         self.chunks.get(1..).map_or(0, |later| later.partition_point(|chunk| chunk.first_id <= id))
     }
 
     pub(super) fn get(&self, id: &i64) -> Option<&V> {
-        self.chunks.get(self.index_of(*id))?.entries.get(id)
+        self.chunks.get(self.chunk_index_of(*id))?.entries.get(id)
     }
 
     pub(super) fn get_mut(&mut self, id: &i64) -> Option<&mut V> {
-        let index = self.index_of(*id);
+        let index = self.chunk_index_of(*id);
         Arc::make_mut(&mut self.chunks.get_mut(index)?.entries).get_mut(id)
     }
 
@@ -67,11 +67,11 @@ impl<V: Clone> ChunkedMap<V> {
         if self.chunks.is_empty() {
             self.chunks = vec![Chunk { first_id: id, entries: Arc::default() }];
         }
-        let mut index = self.index_of(id);
+        let mut index = self.chunk_index_of(id);
         if self.chunks[index].entries.len() >= CHUNK_ENTRIES_MAX {
             let upper = self.chunks[index].split_off_upper_half();
             self.chunks.insert(index + 1, upper);
-            index = self.index_of(id);
+            index = self.chunk_index_of(id);
         }
         Arc::make_mut(&mut self.chunks[index].entries).entry(id).or_insert_with(|| {
             self.len += 1;
@@ -85,14 +85,14 @@ impl<V: Clone> ChunkedMap<V> {
             if chunk.entries.iter().any(|(id, value)| should_remove(*id, value)) {
                 let entries = Arc::make_mut(&mut chunk.entries);
                 entries.extract_if(|id, value| should_remove(*id, value)).for_each(|(id, value)| on_removed(id, value));
-                if entries.capacity() > ROOM_MAX * entries.len() {
+                if entries.capacity() > CAPACITY_TO_LEN_MAX * entries.len() {
                     entries.shrink_to_fit();
                 }
             }
             !chunk.entries.is_empty()
         });
         self.chunks.dedup_by(|upper, lower| {
-            let merges = ROOM_MAX * (lower.entries.len() + upper.entries.len()) <= CHUNK_ENTRIES_MAX;
+            let merges = CAPACITY_TO_LEN_MAX * (lower.entries.len() + upper.entries.len()) <= CHUNK_ENTRIES_MAX;
             if merges {
                 Arc::make_mut(&mut lower.entries).extend(Arc::make_mut(&mut upper.entries).drain());
             }
@@ -142,7 +142,7 @@ mod tests {
             let goes = |id: i64, _: &i64| id < kept_from || id % kept_each != 0;
             map.remove_if(goes, |id, value| assert_eq!(plain.remove(&id), Some(value)));
             assert!(!plain.iter().any(|(id, value)| goes(*id, value)));
-            assert!(map.chunks.len() <= 1 + 2 * ROOM_MAX * map.len() / CHUNK_ENTRIES_MAX);
+            assert!(map.chunks.len() <= 1 + 2 * CAPACITY_TO_LEN_MAX * map.len() / CHUNK_ENTRIES_MAX);
             copies.push((map.clone(), plain.clone()));
         }
         for (map, plain) in copies {

@@ -40,7 +40,7 @@ const OURS_WITH_TRANSACTIONS: u8 = 2;
 /// Combined size of the version and the checksum.
 const PREFIX_BYTES: usize = 6;
 /// Minimum encoded size of one producer, counting both parts of the snapshot.
-pub(super) const PRODUCER_BYTES_MIN: usize = 55;
+pub(super) const ENCODED_PRODUCER_BYTES_MIN: usize = 55;
 const GAPS_ID: i64 = i64::MAX;
 const GAPS_EPOCH: i16 = i16::MIN;
 const PARTIAL_COORDINATOR_EPOCH: i32 = -2;
@@ -136,7 +136,7 @@ impl Known {
         let newest_written_ms = producers.iter().map(|(_, producer)| producer.last_written_ms).max().unwrap_or(0);
         let gaps = self.gaps_entry(newest_written_ms);
         producers.extend(gaps.iter().map(|entry| (GAPS_ID, entry)));
-        let mut out = Vec::with_capacity(PREFIX_BYTES + 5 + producers.len() * (PRODUCER_BYTES_MIN + 24));
+        let mut out = Vec::with_capacity(PREFIX_BYTES + 5 + producers.len() * (ENCODED_PRODUCER_BYTES_MIN + 24));
         out.extend(VERSION.to_be_bytes());
         out.extend([0; 4]);
         out.extend((producers.len() as i32).to_be_bytes());
@@ -181,12 +181,13 @@ impl Known {
             return Err(SnapshotError::Crc { expected, found });
         }
         let count = usize::try_from(i32::from_be_bytes(reader.take()?)).map_err(|_| SnapshotError::Content)?;
-        if count.saturating_mul(PRODUCER_BYTES_MIN) > reader.0.len() {
+        if count.saturating_mul(ENCODED_PRODUCER_BYTES_MIN) > reader.0.len() {
             return Err(SnapshotError::Length);
         }
         let mut newest = Vec::with_capacity(count);
         for _ in 0..count {
-            let (id, epoch) = (i64::from_be_bytes(reader.take()?), i16::from_be_bytes(reader.take()?));
+            let id = i64::from_be_bytes(reader.take()?);
+            let epoch = i16::from_be_bytes(reader.take()?);
             let batch = reader.newest_batch()?;
             let coordinator_epoch = i32::from_be_bytes(reader.take()?);
             let open = |offset| Box::new(Transactional { open_since: Some(offset), ..Transactional::default() });

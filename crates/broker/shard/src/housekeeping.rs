@@ -64,7 +64,7 @@ impl Housekeeping {
             self.replicas.limit_aborts();
             self.log_refused();
             self.replicas.update_metrics(round);
-            let delayed = self.logs.dirs.working().map(|dir| dir.drive.count_delayed());
+            let delayed = self.logs.dirs.working().map(|dir| dir.drive.count_delayed_claims());
             self.cx.metrics.background_delayed.set_size(delayed.sum());
             transactions.update_metrics();
             queues.update_metrics();

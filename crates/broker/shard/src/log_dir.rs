@@ -31,7 +31,7 @@ use storage::data_dir::aside::Disposal;
 use storage::data_dir::home::Home;
 use storage::data_dir::{DataDir, DataDirError};
 use storage::disk::{Disk, DiskError, DiskErrorReason, Space};
-use storage::drive::DriveShare;
+use storage::drive::DriveHandle;
 use storage::epoch_journal::EpochJournal;
 use storage::flush_cycle::Barrier;
 use storage::log::reuse::Reuse;
@@ -57,7 +57,7 @@ const EPOCH_JOURNALS_BYTES: u64 = 16 << 20;
 pub struct LogDir {
     cx: Rc<Context>,
     pub(super) disk: Disk,
-    pub(super) drive: DriveShare,
+    pub(super) drive: DriveHandle,
     data_dir: DataDir,
     failure: OnceCell<String>,
     failed: Flag,
@@ -108,7 +108,7 @@ impl LogDir {
         let epochs = EpochJournal::new(&disk, path, generation, number, bytes, changes.clone());
         let (keep_ms, bytes_min) = (cx.config.broker.log_segment_reuse_ms, cx.config.journal.reused_bytes_min);
         let rt = cx.rt.clone();
-        let drive = DriveShare::new(start.drive, cx.id, move || rt.now());
+        let drive = DriveHandle::new(start.drive, cx.id, move || rt.now());
         let dir = LogDir {
             failure: OnceCell::new(),
             failed: Flag::default(),
@@ -210,7 +210,7 @@ impl LogDir {
                 Err(DataDirError::Occupied(_)) if self.cx.rt.now() < until => {
                     self.cx.rt.sleep(DIRECTORY_CHECK_INTERVAL).await
                 }
-                home => return home.map(|home| home.on(self.drive.clone())),
+                home => return home.map(|home| home.with_drive(self.drive.clone())),
             }
         }
     }

@@ -227,10 +227,11 @@ impl SimInode {
             self.durable.apply(&change);
         }
     }
-    /// Applies a device flush that was issued through another file, or a write with FUA, to `blocks`.
-    /// A completed write becomes durable if its block is durably marked as written, lies within the durable size, and is
-    /// untouched by all earlier pending truncations. If a write became durable ahead of such a truncation, the
-    /// truncation would later remove its data.
+    /// Makes completed overwrites of `blocks` durable, but none of the file's metadata. This simulates a write with
+    /// FUA, or a flush of the device's cache that was issued through another file. A write becomes durable only if it
+    /// had completed by `upto`, and its block is durably marked as written and lies within the durable size. A write
+    /// stays pending if an earlier truncation of its block is still pending: that truncation would otherwise be applied
+    /// after the write, and wrongly remove the data.
     pub(super) fn make_durable_in_place(&mut self, upto: Sequence, blocks: Range<u64>) {
         let durable = &mut self.durable;
         let mut cut_from = u64::MAX;

@@ -18,7 +18,7 @@ use super::super::{BLOCK_BYTES, DiskErrorReason};
 use super::faults::{Fault, FaultOn};
 use super::image::{Content, Loss, Sequence, blocks_of};
 use super::tree::{NodeId, Tree};
-use super::{SimDiskOptions, Transfers};
+use super::{IoCounts, SimDiskOptions};
 
 /// How an operation in flight ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub(super) struct World {
     pub(super) read_bytes: u64,
     dice: SmallRng,
     pub(super) now_ns: u64,
-    pub(super) transfers: Transfers,
+    pub(super) io_counts: IoCounts,
     next_operation: u64,
     in_flight: BTreeMap<(u64, u64), InFlight>,
     /// Writes of killed processes that have not reached their files yet.
@@ -93,7 +93,7 @@ impl World {
             error_count: 0,
             dice: SmallRng::seed_from_u64(seed),
             now_ns: 0,
-            transfers: Transfers::default(),
+            io_counts: IoCounts::default(),
             next_operation: 0,
             in_flight: BTreeMap::new(),
             late: BTreeMap::new(),
@@ -104,8 +104,8 @@ impl World {
     /// Puts an operation in flight. `bytes` is the amount of data that it transfers; `node` is its file, if it has a
     /// handle.
     pub(super) fn submit(&mut self, on: FaultOn, path: PathBuf, node: Option<NodeId>, bytes: usize, work: Work) {
-        self.transfers.reads += u64::from(on == FaultOn::Read && bytes > 0);
-        self.transfers.writes += u64::from(on == FaultOn::Write);
+        self.io_counts.reads += u64::from(on == FaultOn::Read && bytes > 0);
+        self.io_counts.writes += u64::from(on == FaultOn::Write);
         let range = match on {
             FaultOn::Read => &self.options.read_ns,
             FaultOn::Write => &self.options.write_ns,

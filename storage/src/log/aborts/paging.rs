@@ -27,13 +27,14 @@ use crate::log::segment::Segment;
 use crate::log::segments::Segments;
 use crate::producers::ProducerTable;
 
-/// A segment is rolled when its abort entries take this much memory, because they are loaded together.
+/// A segment is rolled once its abort entries take this much memory. That limits the size of one load, because all
+/// entries of a segment are read from disk together.
 const SEGMENT_BYTES_MAX: usize = 512 << 10;
 /// A segment is rolled because of its abort entries only if it has at least this many.
-const ROLLED_MIN: usize = 64;
-/// Such a roll also needs this many entries for each open transaction. An open transaction will span the two segments,
-/// so its entry could never leave the memory.
-const ROLLED_PER_OPEN_MIN: usize = 8;
+const ROLL_ENTRIES_MIN: usize = 64;
+/// A segment is rolled because of its abort entries only if it has this many for each open transaction. A roll makes
+/// every open transaction span two segments, and the abort entry of such a transaction must stay in memory.
+const ROLL_ENTRIES_PER_OPEN_MIN: usize = 8;
 
 /// Where the abort entries of a segment are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,15 +103,20 @@ impl AbortsDone {
 }
 
 impl Segments {
-    /// The offset up to which the abort entries from `offset` on are in memory. That is at least `offset`.
-    pub(super) fn loaded_aborts_end(&self, offset: i64) -> i64 {
+    /// The end of the range of offsets, beginning at `offset`, whose abort entries are all in memory. The range may be
+    /// empty.
+    pub(super) fn loaded_aborts_end_offset(&self, offset: i64) -> i64 {
         let mut ahead = self.range(self.index_holding(offset)..);
         ahead.find(|segment| !segment.aborts.is_loaded()).map_or(i64::MAX, |it| it.base_offset.max(offset))
     }
 
     /// Returns whether the abort entries of the segments with these indexes are in memory. If not, maintenance loads
     /// them, and the caller asks again.
-    pub(in crate::log) fn demand_aborts(&mut self, indexes: Range<usize>, maintenance: &mut MaintenanceState) -> bool {
+    pub(in crate::log) fn check_or_request_aborts(
+        &mut self,
+        indexes: Range<usize>,
+        maintenance: &mut MaintenanceState,
+    ) -> bool {
         let has_all = self.range(indexes.clone()).all(|segment| segment.aborts.is_loaded());
         for segment in self.iter_mut().skip(indexes.start).take(indexes.len()) {
             segment.aborts = match (has_all, segment.aborts.is_loaded()) {
@@ -124,20 +130,20 @@ impl Segments {
         has_all
     }
 
-    /// As [`Segments::demand_aborts`] for one segment, but also true if its entries are lost: a repair finds them
-    /// again.
-    pub(in crate::log) fn demand_aborts_for_repair(
+    /// As [`Segments::check_or_request_aborts`] for one segment, but also returns true if damage has destroyed the
+    /// segment's abort entries. A repair need not wait for those, because it rebuilds them.
+    pub(in crate::log) fn check_or_request_repair_aborts(
         &mut self,
         index: usize,
         maintenance: &mut MaintenanceState,
     ) -> bool {
-        self[index].has_lost_aborts() || self.demand_aborts(index..index + 1, maintenance)
+        self[index].has_lost_aborts() || self.check_or_request_aborts(index..index + 1, maintenance)
     }
 }
 
 impl LogAborts {
     /// Adds the loaded entries of a segment. Does nothing if the segment has been loaded, changed or removed meanwhile.
-    fn apply(
+    fn apply_loaded(
         &mut self,
         done: AbortsDone,
         segments: &mut Segments,
@@ -151,12 +157,12 @@ impl LogAborts {
             maintenance.note_chores();
         }
         segment.aborts = if segment.aborts == Paging::Wanted { Paging::Pinned } else { Paging::InMemory };
-        self.charge.set(self.entries.memory_bytes());
+        self.memory_charge.set(self.entries.memory_bytes());
         Ok(())
     }
 
-    /// As [`LogAborts::apply`], but if the load has failed on a damaged segment, marks its entries as lost and returns
-    /// no error. The log then stays online, so that the segment can be repaired.
+    /// As [`LogAborts::apply_loaded`], but if the load has failed on a damaged segment, marks its entries as lost and
+    /// returns no error. The log then stays online, so that the segment can be repaired.
     pub(in crate::log) fn apply_or_mark_lost(
         &mut self,
         done: AbortsDone,
@@ -164,7 +170,7 @@ impl LogAborts {
         maintenance: &mut MaintenanceState,
     ) -> Result<(), DiskError> {
         let key = done.key;
-        self.apply(done, segments, maintenance).or_else(|error| {
+        self.apply_loaded(done, segments, maintenance).or_else(|error| {
             let damaged = segments.iter_mut().find(|it| it.file.key.get() == key && it.file.is_suspect.get());
             damaged.map(|segment| segment.aborts = Paging::Lost).ok_or(error)
         })
@@ -172,11 +178,12 @@ impl LogAborts {
 
     /// Charges the entries to the budgets anew. If they take more than the log's share of a budget that is nearly used
     /// up, drops those of sealed segments from memory.
-    pub(in crate::log) fn fit_budget(&mut self, segments: &mut Segments, log_end_offset: i64) {
-        self.charge.set(self.entries.memory_bytes());
-        self.charge_spanning(segments, log_end_offset);
+    pub(in crate::log) fn charge_and_page_out(&mut self, segments: &mut Segments, log_end_offset: i64) {
+        self.memory_charge.set(self.entries.memory_bytes());
+        self.charge_cross_segment_entries(segments, log_end_offset);
         // During a compaction or a truncation, and after a repair, the files differ from the memory.
-        if self.charge.exceeded_share().is_none() || segments.is_changing() || self.stale_files_end > 0 {
+        if self.memory_charge.exceeded_share().is_none() || segments.is_changing() || self.stale_txnindex_end_offset > 0
+        {
             return;
         }
         let mut segments = segments.iter_mut().peekable();
@@ -186,12 +193,13 @@ impl LogAborts {
                 segment.aborts = Paging::OnDisk;
             }
         }
-        self.charge.set(self.entries.memory_bytes());
+        self.memory_charge.set(self.entries.memory_bytes());
     }
 
-    /// Charges the entries whose transactions span segments. Counting them visits every segment, so a log within its
-    /// share of the budget for all entries is charged nothing.
-    fn charge_spanning(&mut self, segments: &Segments, log_end_offset: i64) {
+    /// Charges the abort entries of transactions that span segments to their own budget. Counting them visits every
+    /// segment. To save that work, the charge is zero while the log is within its share of the budget for all abort
+    /// entries.
+    fn charge_cross_segment_entries(&mut self, segments: &Segments, log_end_offset: i64) {
         let spanning_into = |index: usize| {
             let start = segments[index].base_offset;
             let end = segments.end_offset_of(index, log_end_offset);
@@ -200,55 +208,58 @@ impl LogAborts {
                 false => self.entries.count_from(start) - self.entries.count_from(end),
             }
         };
-        let count = self.charge.exceeded_share().map_or(0, |_| (0..segments.len()).map(spanning_into).sum());
-        self.spanning_charge.set(count * size_of::<AbortEntry>());
+        let count = self.memory_charge.exceeded_share().map_or(0, |_| (0..segments.len()).map(spanning_into).sum());
+        self.cross_segment_charge.set(count * size_of::<AbortEntry>());
     }
 
-    fn exceeds_spanning_share(&self) -> bool {
-        self.spanning_charge.exceeded_share().is_some()
+    fn exceeds_cross_segment_share(&self) -> bool {
+        self.cross_segment_charge.exceeded_share().is_some()
     }
 
-    /// Whether the `active` segment should be rolled, so that its entries can leave the memory.
+    /// Whether the `active` segment has so many abort entries that it should be rolled. Only the entries of a sealed
+    /// segment can be dropped from memory.
     pub(in crate::log) fn wants_roll(&self, active: &Segment, producers: &ProducerTable) -> bool {
         let count = self.entries.count_from(active.base_offset);
-        let bytes_max = self.charge.exceeded_share().unwrap_or(usize::MAX).min(SEGMENT_BYTES_MAX);
+        let bytes_max = self.memory_charge.exceeded_share().unwrap_or(usize::MAX).min(SEGMENT_BYTES_MAX);
         count * size_of::<AbortEntry>() >= bytes_max
-            && count >= ROLLED_MIN.max(ROLLED_PER_OPEN_MIN * producers.open_transactions())
+            && count >= ROLL_ENTRIES_MIN.max(ROLL_ENTRIES_PER_OPEN_MIN * producers.open_transactions())
     }
 }
 
 impl Log {
-    /// Plans the load of the abort entries that a read of committed records from `offset` needs; `None` if they are in
-    /// memory. The caller plans that read right after [`Log::apply_aborts`].
-    pub fn aborts_plan(&self, offset: i64) -> Option<AbortsPlan> {
-        self.plan_aborts_of(self.segments.index_holding(offset))
+    /// Plans to load from disk the abort entries that a `read_committed` fetch at `offset` needs; `None` if they are in
+    /// memory. The caller must plan the fetch's read right after [`Log::apply_loaded_aborts`], before they are dropped
+    /// again.
+    pub fn plan_aborts_load(&self, offset: i64) -> Option<AbortsPlan> {
+        self.plan_segment_aborts_load(self.segments.index_holding(offset))
     }
 
-    pub(in crate::log) fn plan_aborts_of(&self, index: usize) -> Option<AbortsPlan> {
+    pub(in crate::log) fn plan_segment_aborts_load(&self, index: usize) -> Option<AbortsPlan> {
         let segment = Some(&self.segments[index]).filter(|segment| !segment.aborts.is_loaded())?;
         Some(AbortsPlan { files: self.files(index..index + 1, Rc::default()), key: segment.file.key.get() })
     }
 
-    pub(in crate::log) fn load_aborts_due(&self) -> Option<Box<AbortsPlan>> {
-        self.plan_aborts_of(self.segments.iter().position(|segment| segment.aborts == Paging::Wanted)?).map(Box::new)
+    pub(in crate::log) fn plan_requested_aborts_load(&self) -> Option<Box<AbortsPlan>> {
+        self.plan_segment_aborts_load(self.segments.iter().position(|segment| segment.aborts == Paging::Wanted)?)
+            .map(Box::new)
     }
 
     /// Adds the abort entries that an [`AbortsPlan`] has loaded. Does nothing if their segment has been loaded, changed
     /// or removed meanwhile.
-    pub fn apply_aborts(&mut self, done: AbortsDone) -> Result<(), DiskError> {
-        self.aborts.apply(done, &mut self.segments, &mut self.maintenance)
+    pub fn apply_loaded_aborts(&mut self, done: AbortsDone) -> Result<(), DiskError> {
+        self.aborts.apply_loaded(done, &mut self.segments, &mut self.maintenance)
     }
 
     /// Drops the abort entries of sealed segments from memory if they take more than the log's share of a budget that
     /// is nearly used up.
-    pub fn fit_aborts(&mut self) {
-        self.aborts.fit_budget(&mut self.segments, self.log_end_offset);
+    pub fn fit_aborts_to_budget(&mut self) {
+        self.aborts.charge_and_page_out(&mut self.segments, self.log_end_offset);
     }
 
-    /// Whether the abort entries of transactions that span segments exceed this log's share of their budget. They
-    /// cannot leave the memory, and each roll may add one for every open transaction. So a leader must then limit the
-    /// number of open transactions.
+    /// Whether the leader must limit the number of open transactions, because the abort entries of transactions that
+    /// span segments exceed this log's share of their memory budget. Such entries must stay in memory, and each roll
+    /// may add one for every open transaction.
     pub fn is_full_of_spanning_aborts(&self) -> bool {
-        self.aborts.exceeds_spanning_share()
+        self.aborts.exceeds_cross_segment_share()
     }
 }

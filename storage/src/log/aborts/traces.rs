@@ -74,14 +74,15 @@ impl Traces {
         let producer_id = marker.producer.id;
         let marker_offset = header.base_offset;
         if let Some(first_offset) = self.open.remove(&producer_id).filter(|_| marker.outcome == Outcome::Abort) {
-            // `AbortIndex::insert` lowers the stable offset when it gets a later entry whose transaction began earlier.
+            // This is only an upper bound of the last stable offset. `AbortIndex::insert` lowers it if a later abort
+            // entry shows that another transaction was still open here.
             let stable_offset = header.end_offset();
             self.aborted.push(AbortEntry { producer_id, first_offset, marker_offset, stable_offset });
         }
     }
 
-    /// Forgets the open transactions at a range of lost offsets. Their markers may have been in that range, so a later
-    /// marker of the same producer may end another transaction.
+    /// Forgets all open transactions. Call this when the scan reaches a range of lost offsets. The transactions'
+    /// markers may have been in that range, so a later marker of the same producer may belong to another transaction.
     pub(in crate::log) fn on_loss(&mut self) {
         self.open.clear();
     }
@@ -121,7 +122,7 @@ impl LogAborts {
         }
         for entry in traces.aborted {
             if self.entries.insert(entry) {
-                self.stale_files_end = self.stale_files_end.max(entry.marker_offset + 1);
+                self.stale_txnindex_end_offset = self.stale_txnindex_end_offset.max(entry.marker_offset + 1);
             }
         }
         for (id, first_offset) in traces.open {

@@ -24,7 +24,7 @@ use records::{Record, Records};
 
 use super::latest::{KeyHasher, LatestOffsets};
 use crate::index::AbortEntry;
-use crate::producers::Frozen;
+use crate::producers::FrozenProducers;
 
 pub(super) struct Filter {
     pub(super) hasher: KeyHasher,
@@ -35,10 +35,11 @@ pub(super) struct Filter {
     /// Tombstones and markers at or above this offset stay, whatever their age.
     pub(super) tombstones_end: i64,
     pub(super) delete_retention_ms: i64,
-    pub(super) producers: Frozen,
-    /// The last offsets of the batches from which the producers' state can be rebuilt ([`Frozen::last_offsets`]). They
-    /// are collected on first use, so that the filter's thread does that work and not the shard.
-    pub(super) last_of_producers: OnceLock<HashSet<i64>>,
+    pub(super) producers: FrozenProducers,
+    /// The last offsets of the batches from which the producers' state can be rebuilt
+    /// ([`FrozenProducers::last_offsets`]). They are collected on first use, so that the filter's thread does that work
+    /// and not the shard.
+    pub(super) producer_last_offsets: OnceLock<HashSet<i64>>,
     pub(super) injected: LogFaults,
 }
 
@@ -162,8 +163,8 @@ impl Filter {
     fn rest_of(&self, header: &BatchHeader, batch: &[u8], now_ms: i64, keeps_tombstones: bool) -> Rest {
         let is_aborted = self.aborted.contain(header);
         let header = &if header.is_control() { *header } else { header.outside_transaction() };
-        let last_of_producers = self.last_of_producers.get_or_init(|| self.producers.last_offsets());
-        let is_last_of_producer = last_of_producers.contains(&header.last_offset());
+        let producer_last_offsets = self.producer_last_offsets.get_or_init(|| self.producers.last_offsets());
+        let is_last_of_producer = producer_last_offsets.contains(&header.last_offset());
         if header.is_control() && is_last_of_producer {
             return Rest::All;
         }

@@ -78,7 +78,10 @@ impl Log {
         let injected = self.config.injected;
         let count = self.compactable(&config, now_ms, replicated.high_watermark);
         let first_dirty = self.first_dirty().min(count);
-        if !self.segments.demand_aborts(first_dirty..count.min(first_dirty + LOADED_MAX), &mut self.maintenance) {
+        if !self
+            .segments
+            .check_or_request_aborts(first_dirty..count.min(first_dirty + LOADED_MAX), &mut self.maintenance)
+        {
             return None;
         }
         let count = (first_dirty..count).find(|index| !self.segments[*index].aborts.is_loaded()).unwrap_or(count);
@@ -104,7 +107,7 @@ impl Log {
             tombstones_end: if injected.expire_tombstones_alone { known_end } else { tombstones_end },
             delete_retention_ms: config.delete_retention_ms,
             producers: self.producers.freeze(),
-            last_of_producers: Default::default(),
+            producer_last_offsets: Default::default(),
             injected,
         };
         // Only an injected fault plans a compaction during another change.

@@ -130,11 +130,11 @@ pub(in crate::log) struct StoreProgress {
 
 impl StoreProgress {
     /// Returns a step if the files with the compaction's progress are outdated, and the log's directory exists.
-    pub(in crate::log) fn due(compacted: &Compacted, disk: &Disk, dir: &Rc<Home>) -> Option<StoreProgress> {
+    pub(in crate::log) fn plan_if_due(compacted: &Compacted, disk: &Disk, dir: &Rc<Home>) -> Option<StoreProgress> {
         let is_due = !compacted.is_stored() && dir.is_made();
         is_due.then(|| StoreProgress { disk: disk.clone(), dir: Rc::clone(dir), progress: compacted.current })
     }
-    /// Records the progress that the executed step has stored.
+    /// Notes in `compacted` that this step has written the compaction's progress to disk.
     pub(in crate::log) fn apply(&self, compacted: &mut Compacted) {
         compacted.stored = self.progress;
     }

@@ -7,19 +7,19 @@
 
 use crate::log::clock::Moment;
 
-/// After a postponed step, the steps that may fail for the same reason wait this long.
-const POSTPONED_MS: i64 = 1_000;
+/// After a maintenance step has failed for lack of a resource, the steps that may fail for the same reason wait this
+/// long.
+const RETRY_PAUSE_MS: i64 = 1_000;
 
-/// Which steps wait after a step was postponed.
+/// Which maintenance steps must wait after one has failed for lack of a resource, such as disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PausedSteps {
-    /// The steps that need disk space.
-    Writing,
+    NeedingSpace,
     /// All steps. Used when even a step that needs no disk space has failed, for example for lack of a descriptor.
     All,
 }
 
-/// Which steps wait if the step in flight is postponed, and until when.
+/// The pause that follows if a maintenance step fails for lack of a resource: which steps must wait, and until when.
 #[derive(Clone, Copy)]
 pub(super) struct StepPause {
     steps: PausedSteps,
@@ -28,7 +28,8 @@ pub(super) struct StepPause {
 
 pub(in crate::log) struct MaintenanceState {
     is_step_in_flight: bool,
-    /// False only if the last search has found no chore that is due or waiting, and nothing has changed since.
+    /// Whether maintenance must search the segments for a *chore*: a segment to rename, seal, replace or remove. False
+    /// only if the last search has found none, and nothing has changed since.
     may_have_chores: bool,
     /// The pause after the last postponed step. It stays after it has expired, until [`Self::on_space_available`], so
     /// that a lasting shortage is reported only once.
@@ -41,7 +42,7 @@ impl MaintenanceState {
         MaintenanceState { is_step_in_flight: false, may_have_chores: true, pause: None }
     }
 
-    /// Makes the next plan search the segments for chores.
+    /// Makes the next maintenance plan search the segments for one to rename, seal, replace or remove.
     #[inline]
     pub(in crate::log) fn note_chores(&mut self) {
         self.may_have_chores = true;
@@ -55,29 +56,30 @@ impl MaintenanceState {
     pub(in crate::log) fn may_have_chores(&self) -> bool {
         self.may_have_chores
     }
-    /// Records that a search has found no due chore. The searches go on only if `is_any_waiting`: a chore then waits
-    /// for a flush or for saved state.
-    pub(super) fn on_no_chore_due(&mut self, is_any_waiting: bool) {
-        self.may_have_chores = is_any_waiting;
+    /// Records that a search of the segments has found no maintenance step that is due. Later plans skip the search,
+    /// unless `is_any_chore_blocked`: a step then only waits for a flush or for a snapshot, and will become due.
+    pub(super) fn on_no_chore_due(&mut self, is_any_chore_blocked: bool) {
+        self.may_have_chores = is_any_chore_blocked;
     }
 
     #[inline]
     pub(in crate::log) fn is_step_in_flight(&self) -> bool {
         self.is_step_in_flight
     }
-    /// Records that a step is planned. Returns the pause to pass to [`Self::postpone`] if the step fails for now.
+    /// Records that a maintenance step is planned. Returns the pause to pass to [`Self::begin_pause`] if the step fails
+    /// for lack of a resource.
     pub(super) fn begin_step(&mut self, needs_space: bool, now: Moment) -> StepPause {
         self.is_step_in_flight = true;
-        let steps = if needs_space { PausedSteps::Writing } else { PausedSteps::All };
-        StepPause { steps, until: now.after_ms(POSTPONED_MS) }
+        let steps = if needs_space { PausedSteps::NeedingSpace } else { PausedSteps::All };
+        StepPause { steps, until: now.after_ms(RETRY_PAUSE_MS) }
     }
     pub(super) fn end_step(&mut self) {
         assert!(self.is_step_in_flight, "a step ended that had not begun");
         self.is_step_in_flight = false;
     }
 
-    /// Begins a pause. Returns whether it is the first one since the disk last had space.
-    pub(super) fn postpone(&mut self, pause: StepPause) -> bool {
+    /// Pauses maintenance steps. Returns whether this is the first pause since the disk last had space.
+    pub(super) fn begin_pause(&mut self, pause: StepPause) -> bool {
         self.pause.replace(pause).is_none()
     }
     /// The steps that must not be planned at `now`.

@@ -22,7 +22,7 @@ use crate::log::tail::FLUSH_BYTES_MAX;
 impl Recovery<'_> {
     /// Scans the log to its end, beginning with the segment that holds `end_offset`. Older segments are added without a
     /// scan.
-    pub(super) async fn scan_all(&mut self) -> Result<(), OpenError> {
+    pub(super) async fn scan_to_log_end(&mut self) -> Result<(), OpenError> {
         let from_offset = self.end_offset;
         let listed = self.found.segments.clone();
         let mut has_prepared = self.found.has_prepared;
@@ -31,7 +31,7 @@ impl Recovery<'_> {
             let has_files = self.found.indexes.binary_search(base_offset).is_ok();
             let file = self.file(*base_offset, FileState::Named);
             file.is_sealed.set(true);
-            let empty = self.segment(file);
+            let empty = self.empty_segment(file);
             let has_no_timestamp = has_files && self.found.without_timestamps.binary_search(base_offset).is_ok();
             self.segments.push_back(Segment {
                 bytes: *bytes,
@@ -50,7 +50,7 @@ impl Recovery<'_> {
         loop {
             if let Some((base_offset, _)) = rest.next_if(|(base_offset, _)| *base_offset == self.end_offset) {
                 stop = Some(self.scan_segment(self.file(base_offset, FileState::Named), from_offset).await?);
-            } else if std::mem::take(&mut has_prepared) && self.prepared_continues(rest.len() == 0).await? {
+            } else if std::mem::take(&mut has_prepared) && self.prepared_file_continues_log(rest.len() == 0).await? {
                 self.report.took_prepared = true;
                 stop = Some(self.scan_segment(self.file(self.end_offset, FileState::Prepared), from_offset).await?);
             } else {
@@ -59,9 +59,9 @@ impl Recovery<'_> {
         }
         if let Some((base_offset, _)) = rest.next() {
             let reason = format!("the log ends at offset {}, but a segment begins at {base_offset}", self.end_offset);
-            return Err(self.corrupt(reason));
+            return Err(self.corruption_error(reason));
         }
-        self.refuse_to_lose(stop.as_ref())?;
+        self.check_no_records_lost(stop.as_ref())?;
         if let Some(Stop::Bad(reason)) = stop {
             self.report.torn = Some(reason);
         }
@@ -69,12 +69,12 @@ impl Recovery<'_> {
     }
 
     async fn scan_segment(&mut self, file: Rc<SegmentFile>, from_offset: i64) -> Result<Stop, OpenError> {
-        self.leave_scanned();
+        self.close_scanned_segment();
         let base_offset = file.base_offset.get();
         let handle = file.take_over().await?;
         let file_bytes = handle.size().await?;
         let mut scanner = Scanner::new(handle, file_bytes, 0, base_offset);
-        let mut segment = self.segment(Rc::clone(&file));
+        let mut segment = self.empty_segment(Rc::clone(&file));
         let mut is_indexed = false;
         if from_offset > base_offset && self.found.indexes.binary_search(&base_offset).is_ok() {
             // The scan begins at the last indexed batch below `from_offset`, if that batch is where the index says.
@@ -89,8 +89,9 @@ impl Recovery<'_> {
         self.end_offset = scanner.expected;
         scanner.newest_epoch = self.known.newest_epoch;
         scanner.epoch = self.epochs.epoch_at(scanner.expected - 1).filter(|_| scanner.expected > 0);
-        if is_indexed && let Some(header) = self.pass_last(&mut scanner, from_offset).await? {
-            // The index has the batch's timestamp, which the CRC has not confirmed here.
+        if is_indexed && let Some(header) = self.skip_clean_last_batch(&mut scanner, from_offset).await? {
+            // The batch's CRC was not checked, so its header's timestamp is ignored. The loaded index already has that
+            // timestamp.
             self.on_batch(&BatchHeader { max_timestamp: -1, ..header }, None);
             let stop = if scanner.position == file_bytes { Stop::EndOfFile } else { Stop::Zeros };
             self.scanner = Some(scanner);
@@ -110,7 +111,11 @@ impl Recovery<'_> {
 
     /// Skips the batch at the scanner's position without checking its CRC, if it ends at `end_offset` and only zeros
     /// follow it, as after a clean stop. That batch may be large; it is durable, and readers will check it.
-    async fn pass_last(&mut self, scanner: &mut Scanner, end_offset: i64) -> Result<Option<BatchHeader>, DiskError> {
+    async fn skip_clean_last_batch(
+        &mut self,
+        scanner: &mut Scanner,
+        end_offset: i64,
+    ) -> Result<Option<BatchHeader>, DiskError> {
         let before = (scanner.position, scanner.expected, scanner.epoch);
         let Some(header) = scanner.pass_last(end_offset).await? else { return Ok(None) };
         let block = partial_block(scanner).await?;
@@ -122,9 +127,10 @@ impl Recovery<'_> {
         Ok(Some(header))
     }
 
-    /// Closes the segment that was scanned last, and drops its index if the kept indexes take too much memory. A log
-    /// may have more segments than there are descriptors, and sealing can rebuild an index.
-    fn leave_scanned(&mut self) {
+    /// Closes the file of the segment that was scanned last, because a log may have more segments than there are
+    /// descriptors. Also drops the segment's index if the indexes kept so far take too much memory; sealing rebuilds
+    /// it.
+    fn close_scanned_segment(&mut self) {
         self.clean_end = None;
         let (Some(_), Some(segment)) = (self.scanner.take(), self.segments.back_mut()) else { return };
         segment.file.close();
@@ -149,10 +155,11 @@ impl Recovery<'_> {
         self.report.batches += u64::from(header.base_offset >= self.known.recovery_point);
     }
 
-    /// Does `prepared.log` begin with the next batch of the log? If not, it may only hold zeros or the remains of a
-    /// torn write. `is_last`: the scan has reached all other segments. If not, the damage is where it has ended, and
-    /// the caller reports that place, from which a repair begins.
-    async fn prepared_continues(&mut self, is_last: bool) -> Result<bool, OpenError> {
+    /// Whether `prepared.log` begins with the next batch of the log. If it does not, it must hold only zeros or the
+    /// remains of a torn write, and any other batch in it is an error. That error is raised only if `scanned_all` says
+    /// that the scan has reached all named segments. Otherwise the damage is where the scan has stopped, and the caller
+    /// reports that place, so that a repair can begin there.
+    async fn prepared_file_continues_log(&mut self, scanned_all: bool) -> Result<bool, OpenError> {
         let file = self.file(self.end_offset, FileState::Prepared);
         let handle = file.take_over().await?;
         let bytes = handle.size().await?;
@@ -163,7 +170,7 @@ impl Recovery<'_> {
         // `prepared.log` gets its first batch only when all older segments are durable. So a valid batch with an
         // unexpected offset means that earlier records were lost.
         let rest = Remains::examine(&mut scanner, FLUSH_BYTES_MAX as u64, Some(0)).await?;
-        match rest.stray.filter(|_| is_last) {
+        match rest.stray.filter(|_| scanned_all) {
             Some(position) => {
                 let reason = format!("a batch that is not the one at offset {}, which comes next", self.end_offset);
                 Err(OpenError::Corrupt { path: file.path(), position, reason })
@@ -174,7 +181,7 @@ impl Recovery<'_> {
 
     /// Fails if the log ends below the recovery point or the high watermark: then durable or acknowledged records are
     /// missing.
-    fn refuse_to_lose(&self, stop: Option<&Stop>) -> Result<(), OpenError> {
+    fn check_no_records_lost(&self, stop: Option<&Stop>) -> Result<(), OpenError> {
         let points = [("recovery point", self.known.recovery_point), ("high watermark", self.known.high_watermark)];
         for (name, point) in points {
             if self.end_offset < point {
@@ -185,22 +192,21 @@ impl Recovery<'_> {
                     None => "there is no segment",
                 };
                 let reason = format!("{why}: the log ends at offset {}, below its {name} {point}", self.end_offset);
-                return Err(self.corrupt(reason));
+                return Err(self.corruption_error(reason));
             }
         }
         Ok(())
     }
 
     /// The error for a log that is corrupt where the scan ended.
-    fn corrupt(&self, reason: String) -> OpenError {
+    fn corruption_error(&self, reason: String) -> OpenError {
         match self.segments.back() {
             Some(last) => OpenError::Corrupt { path: last.file.path(), position: last.bytes, reason },
             None => OpenError::Corrupt { path: self.dir.to_path_buf(), position: 0, reason },
         }
     }
 
-    /// The segment in `file`, before any batch of it is known.
-    fn segment(&self, file: Rc<SegmentFile>) -> Segment {
+    fn empty_segment(&self, file: Rc<SegmentFile>) -> Segment {
         let base_offset = file.base_offset.get();
         let seen_ms = self.first_seen.get(&base_offset).copied().unwrap_or(self.now_ms);
         let aborts =

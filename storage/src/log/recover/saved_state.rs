@@ -16,16 +16,16 @@ use crate::log::save::EPOCHS_NAME;
 use crate::log::small;
 use crate::producers::ProducerTable;
 
-/// Recovery keeps abort entries in memory up to the shard's budget for them, divided by this number. It takes so little
-/// because the budget is charged only when the log is open.
-const ABORT_BUDGET_DIVISOR: usize = 256;
+/// While it recovers, one log may keep only this fraction (1/256) of the shard's memory budget for abort entries. The
+/// fraction is small because that memory is not charged to the budget until the log is open.
+const ABORT_MEMORY_DIVISOR: usize = 256;
 
 impl Recovery<'_> {
     /// Loads the leader epochs and the newest valid producer snapshot, and sets `end_offset` to where the scan must
     /// begin.
-    pub(super) async fn begin(&mut self) -> Result<(), OpenError> {
+    pub(super) async fn load_saved_state(&mut self) -> Result<(), OpenError> {
         self.report = RecoveryReport::default();
-        self.epochs = self.known_epochs().await?;
+        self.epochs = self.load_leader_epochs().await?;
         self.segments.clear();
         self.scanner = None;
         self.index_bytes = 0;
@@ -34,7 +34,8 @@ impl Recovery<'_> {
         let recovery_point = self.known.recovery_point.max(first_offset);
         // If there is no snapshot at all, no producer was known at the recovery point.
         self.producers = ProducerTable::default();
-        self.producers_from = if self.must_save() || self.has_only_segments() { first_offset } else { recovery_point };
+        self.producers_from =
+            if self.must_write_snapshot() || self.has_only_segment_files() { first_offset } else { recovery_point };
         while let Some(offset) = self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers)
         {
             let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
@@ -53,16 +54,18 @@ impl Recovery<'_> {
                 }
             }
         }
-        self.begin_transactions(first_offset).await?;
-        // Without a segment the log is empty. `refuse_to_lose` fails if the log should have records.
+        self.restore_transactions(first_offset).await?;
+        // Without a segment the log is empty. `check_no_records_lost` fails if the log should have records.
         let is_empty = self.found.segments.is_empty();
         self.end_offset =
             if is_empty { first_offset } else { recovery_point.min(self.producers_from).max(first_offset) };
         Ok(())
     }
 
-    /// Loads the aborted transactions below `producers_from`, or gives up the snapshots so that the scan finds them.
-    async fn begin_transactions(&mut self, first_offset: i64) -> Result<(), OpenError> {
+    /// Loads the aborted transactions below `producers_from`, the offset of the producer snapshot, from the `.txnindex`
+    /// files. If those files cannot be used, discards all producer snapshots. The scan then reads the whole log, and
+    /// rebuilds both the producers and the aborted transactions.
+    async fn restore_transactions(&mut self, first_offset: i64) -> Result<(), OpenError> {
         self.aborts = AbortIndex::default();
         if self.producers_from < first_offset {
             self.producers.forget_open();
@@ -92,30 +95,31 @@ impl Recovery<'_> {
         if self.found.snapshots.is_empty() && (has_files || self.known.has_transactions) {
             return Ok(Err("there is no producer snapshot".to_owned()));
         }
-        // Compaction may have removed markers since an older snapshot was taken.
+        // An older snapshot may list a transaction as open whose marker compaction has removed since. The scan would
+        // then never see that transaction end.
         let is_old = self.producers_from < self.known.recovery_point || !self.useless_snapshots.is_empty();
         if is_old && self.found.has_compacted && self.producers.open_transactions() > 0 {
             return Ok(Err("the newest producer snapshot cannot be used".to_owned()));
         }
-        let bytes_max = self.budgets.aborts.bytes_max() / ABORT_BUDGET_DIVISOR;
+        let bytes_max = self.budgets.aborts.bytes_max() / ABORT_MEMORY_DIVISOR;
         aborts::load(self.disk, self.dir, &self.found, &self.producers, self.producers_from, bytes_max).await
     }
 
     /// Whether the directory has segments only, as when an operator has deleted all files that can be rebuilt. The lack
     /// of a snapshot then does not prove that the log had no producers.
-    pub(super) fn has_only_segments(&self) -> bool {
+    pub(super) fn has_only_segment_files(&self) -> bool {
         let Found { snapshots, indexes, abort_indexes, .. } = &self.found;
         self.known.recovery_point > 0 && snapshots.is_empty() && indexes.is_empty() && abort_indexes.is_empty()
     }
 
-    /// Must recovery write a new snapshot, because it has not used the newest one?
-    fn must_save(&self) -> bool {
+    /// Whether recovery must write a new producer snapshot, because it could not use the newest one.
+    fn must_write_snapshot(&self) -> bool {
         self.rebuilds_aborts || !self.useless_snapshots.is_empty()
     }
 
     /// The leader epochs from the log's own checkpoint, with the later changes from the epoch journal. A damaged
     /// checkpoint is ignored: then the epochs come from the epoch journal and from the scanned batches.
-    async fn known_epochs(&mut self) -> Result<EpochCache, OpenError> {
+    async fn load_leader_epochs(&mut self) -> Result<EpochCache, OpenError> {
         let mut epochs = EpochCache::default();
         if self.found.has_epochs {
             let text = self.disk.read_small(&self.dir.join(EPOCHS_NAME)).await?;
@@ -130,7 +134,7 @@ impl Recovery<'_> {
 
     /// Removes epochs that begin beyond the log's end from the log's checkpoint: they would become wrong entries once
     /// the log has grown beyond their start.
-    pub(super) async fn replace_epochs(&mut self) -> Result<(), OpenError> {
+    pub(super) async fn trim_epoch_checkpoint(&mut self) -> Result<(), OpenError> {
         let known = self.saved.epochs.as_ref().map(EpochCache::entries).unwrap_or_default();
         if known.last().is_some_and(|(_, start_offset)| *start_offset > self.end_offset) {
             let text = (EPOCHS_NAME.to_owned(), self.epochs.to_text().into_bytes());
@@ -142,8 +146,8 @@ impl Recovery<'_> {
 
     /// Removes the useless snapshots, but writes a valid one first: without any snapshot, the next recovery would
     /// assume that there were no producers.
-    pub(super) async fn replace_snapshots(&mut self) -> Result<(), OpenError> {
-        if !self.must_save() {
+    pub(super) async fn replace_useless_snapshots(&mut self) -> Result<(), OpenError> {
+        if !self.must_write_snapshot() {
             return Ok(());
         }
         let unsealed = || self.segments.iter().skip_while(|it| it.has_files);

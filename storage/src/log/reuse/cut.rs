@@ -27,14 +27,15 @@ pub fn split_name(name: &str) -> Option<(&str, u64)> {
 }
 
 /// Cuts a file of an open log, if it is reused. All its batches must be flushed.
-pub(in crate::log) struct Cut(pub(in crate::log) Rc<SegmentFile>);
+pub(in crate::log) struct CutReusedFile(pub(in crate::log) Rc<SegmentFile>);
 
-impl Cut {
-    /// Returns a step for the oldest segment in a reused file, once that segment is rolled and flushed.
-    pub(in crate::log) fn due(segments: &Segments, files_end_offset: i64) -> Option<Cut> {
+impl CutReusedFile {
+    /// Returns the maintenance step that cuts the leftover bytes off a reused file, which once held a deleted segment.
+    /// The step is for the oldest segment in such a file, and is due once that segment is rolled and flushed.
+    pub(in crate::log) fn plan_if_due(segments: &Segments, files_end_offset: i64) -> Option<CutReusedFile> {
         let unsealed = segments.iter().enumerate().rev().skip(1).take_while(|(_, it)| !it.has_files);
         let (index, segment) = unsealed.filter(|(_, it)| it.file.is_reused()).last()?;
-        (segments[index + 1].base_offset <= files_end_offset).then(|| Cut(Rc::clone(&segment.file)))
+        (segments[index + 1].base_offset <= files_end_offset).then(|| CutReusedFile(Rc::clone(&segment.file)))
     }
 
     pub(in crate::log) async fn execute(&self) -> Result<(), StepError> {

@@ -27,17 +27,19 @@ impl Rig {
         let header = BatchHeader { base_offset: self.end_offset, ..header };
         records::batch::assign(&mut bytes, self.end_offset, header.leader_epoch);
         self.tail.push(&self.file, self.end_position, &header, &bytes).expect("it is intact");
-        (self.end_position, self.end_offset) = (self.end_position + bytes.len() as u64, self.end_offset + 1);
-        assert_eq!(self.tail.bytes(), self.tail.counted_bytes());
+        self.end_position += bytes.len() as u64;
+        self.end_offset += 1;
+        assert_eq!(self.tail.bytes(), self.tail.recounted_bytes());
     }
     /// Writes everything; returns the sizes of the writes.
     fn flush(&mut self) -> Vec<usize> {
-        let (mut flushed, mut writes) = (self.tail.start_offset(0), Vec::new());
+        let mut flushed = self.tail.start_offset(0);
+        let mut writes = Vec::new();
         while let Some((_, blocks, chunk)) = self.tail.next_to_flush(flushed) {
             writes.push(blocks.bytes());
             flushed = chunk.end_offset;
         }
-        assert_eq!(self.tail.bytes(), self.tail.counted_bytes());
+        assert_eq!(self.tail.bytes(), self.tail.recounted_bytes());
         writes
     }
 }

@@ -131,12 +131,13 @@ fn a_log_is_full_of_aborts_that_span_segments_before_they_exceed_the_budget_and_
 
 #[test]
 fn a_repair_finds_the_abort_entries_that_a_segment_and_its_file_have_both_lost() {
-    let (mut rig, other) = (with_aborts_beyond_their_budget(), with_aborts_beyond_their_budget());
+    let mut rig = with_aborts_beyond_their_budget();
+    let other = with_aborts_beyond_their_budget();
     assert!(rig.sim.flip_bit(&rig.path(&segment_name(0, "txnindex")), 10, 0));
     assert!(rig.sim.flip_bit(&rig.segment_path(0), 1_000, 0));
-    let plan = rig.log().aborts_plan(0).expect("they are not in memory");
+    let plan = rig.log().plan_aborts_load(0).expect("they are not in memory");
     let done = sim_block_on(&rig.sim, plan.execute());
-    rig.log().apply_aborts(done).expect_err("no reader goes on without them");
+    rig.log().apply_loaded_aborts(done).expect_err("no reader goes on without them");
     assert_eq!(rig.log().suspects(), [0]);
     rig.repair(0, &[&other], &[]).expect("the other replica has the batch");
     rig.check_transactions();
@@ -149,7 +150,7 @@ fn abort_entries_beyond_their_budget_come_from_their_files_or_their_segments() {
     let mut rig = with_aborts_beyond_their_budget();
     let path = rig.path(&segment_name(0, "txnindex"));
     let intact = rig.sim.file_bytes(&path);
-    assert!(rig.log().aborts_plan(0).is_some() && rig.sim.flip_bit(&path, 10, 0));
+    assert!(rig.log().plan_aborts_load(0).is_some() && rig.sim.flip_bit(&path, 10, 0));
     rig.check_transactions();
     rig.stop_cleanly();
     assert_eq!(rig.sim.file_bytes(&path), intact);

@@ -79,15 +79,17 @@ impl Rig {
 
     /// The base offsets of the batches that a consumer keeps. It filters each response as Kafka's Java client does.
     pub(super) fn consume(&mut self, mut offset: i64, high_watermark: i64, bytes_max: usize) -> Vec<i64> {
-        let (stable_offset, mut kept) = (self.log().last_stable_offset(high_watermark), Vec::new());
+        let stable_offset = self.log().last_stable_offset(high_watermark);
+        let mut kept = Vec::new();
         while offset < stable_offset {
-            if let Some(plan) = self.log().aborts_plan(offset) {
+            if let Some(plan) = self.log().plan_aborts_load(offset) {
                 let done = sim_block_on(&self.sim, plan.execute());
-                self.log().apply_aborts(done).expect("they can be read");
+                self.log().apply_loaded_aborts(done).expect("they can be read");
             }
             let end_offset = self.log().end_within_aborts(offset..stable_offset, 3);
             let (records, next_offset) = self.read(offset, end_offset, bytes_max).expect("it can be read");
-            let (mut listed, mut aborting) = (self.log().aborted(offset..next_offset), BTreeSet::new());
+            let mut listed = self.log().aborted(offset..next_offset);
+            let mut aborting = BTreeSet::new();
             for (header, batch) in batches(&records).flatten().filter(|(header, _)| header.record_count > 0) {
                 let begun = listed.extract_if(.., |aborted| aborted.first_offset <= header.last_offset());
                 aborting.extend(begun.map(|aborted| aborted.producer_id));
@@ -101,7 +103,7 @@ impl Rig {
             }
             assert!(next_offset > offset, "the last stable offset lies between two batches");
             offset = next_offset;
-            self.log().fit_aborts();
+            self.log().fit_aborts_to_budget();
         }
         kept
     }

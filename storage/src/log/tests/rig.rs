@@ -16,7 +16,7 @@ use crate::flush_cycle::{self, Barrier, CycleOutcome, Written};
 use crate::journal::{self, ENTRY_BYTES_MAX, EntryPlan, Journal, Lease};
 use crate::log::reuse::Reuse;
 use crate::log::{
-    AppendError, FlushPlan, JournalShare, KnownPoints, Log, LogBudgets, LogConfig, Now, OpenError, ReadCache,
+    AppendError, FlushPlan, JournalledEnd, KnownPoints, Log, LogBudgets, LogConfig, Now, OpenError, ReadCache,
     ReadError, RecoveryReport,
 };
 use crate::producers::ProducerVerdict;
@@ -75,7 +75,7 @@ pub(crate) struct FlushCycle {
 }
 
 /// What the log must be given once its journal entry is durable.
-pub(crate) type Journalled = (JournalShare, Lease);
+pub(crate) type Journalled = (JournalledEnd, Lease);
 
 pub(crate) type CycleDone = (CycleOutcome, Option<Journalled>);
 
@@ -343,7 +343,7 @@ impl Rig {
         batch::begin_gap_at(&mut expected, offsets.log_start_offset);
         let read = self.read_all(offsets.log_start_offset, 1 << 20).expect("the log can be read");
         assert!(read == expected, "{} bytes read, {} appended", read.len(), expected.len());
-        assert_eq!(self.log().tail.bytes(), self.log().tail.counted_bytes(), "the tail knows what it takes");
+        assert_eq!(self.log().tail.bytes(), self.log().tail.recounted_bytes(), "the tail knows what it takes");
         self.check_producers();
         self.check_transactions();
     }

@@ -10,14 +10,14 @@ use futures_util::FutureExt;
 use model::{Monotonic, PartitionId};
 use runtime::Rt;
 use runtime::local::{Notify, Pulse};
-use storage::drive::DriveShare;
+use storage::drive::DriveHandle;
 use storage::epoch_journal::EpochLsn;
 
 use super::pacer::{NextCycle, Pacer};
 
 pub(crate) struct FlushCycles {
     rt: Rt,
-    drive: DriveShare,
+    drive: DriveHandle,
     /// The earliest time for the next flush cycle, while cycles are spaced out because the drive is at its limit of
     /// operations per second.
     interval_end: Cell<Option<Monotonic>>,
@@ -39,7 +39,7 @@ pub(crate) struct FlushCycles {
 }
 
 impl FlushCycles {
-    pub(crate) fn new(rt: Rt, drive: DriveShare) -> FlushCycles {
+    pub(crate) fn new(rt: Rt, drive: DriveHandle) -> FlushCycles {
         FlushCycles {
             rt,
             drive,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use model::PartitionId;
-use storage::journal::{Entry, EntryPlan, FREE_SPACE_PARTS, Journal, Lease};
+use storage::journal::{Entry, EntryPlan, FREE_SPACE_DIVISOR, Journal, Lease};
 use storage::log::Unwritten;
 
 use super::LogDir;
@@ -191,7 +191,7 @@ impl LogDir {
     /// The size of each file of a new journal; `None` if the disk is too full.
     async fn journal_file_bytes(&self) -> Option<u64> {
         let free_bytes = self.space().await.map_or(u64::MAX, |space| space.free_bytes);
-        let mebibytes = (free_bytes / FREE_SPACE_PARTS / (2 * self.cx.config.process.shards as u64)) >> 20;
+        let mebibytes = (free_bytes / FREE_SPACE_DIVISOR / (2 * self.cx.config.process.shards as u64)) >> 20;
         // An entry may take 1 MiB, so a file needs more than that.
         (mebibytes >= 2).then(|| self.journal_budget.file_bytes.min(mebibytes << 20))
     }

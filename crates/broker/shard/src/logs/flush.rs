@@ -18,7 +18,7 @@ use storage::disk::{DiskError, DiskErrorReason};
 use storage::epoch_journal::EpochLsn;
 use storage::flush_cycle::{self, CycleOutcome};
 use storage::journal::{EntryPlan, Lease};
-use storage::log::{FlushPlan, JournalShare, LogOutcome};
+use storage::log::{FlushPlan, JournalledEnd, LogOutcome};
 
 use super::Logs;
 use crate::log_dir::{Dirty, LogDir, Route};
@@ -29,7 +29,7 @@ struct FlushCycle {
     /// The logs that write to their own files, in the same order as their flush plans.
     written: Vec<(PartitionId, Pass)>,
     /// The logs whose new data goes into this cycle's journal entry.
-    journalled: Vec<(PartitionId, Pass, JournalShare)>,
+    journalled: Vec<(PartitionId, Pass, JournalledEnd)>,
     entry: Option<Lease>,
 }
 

@@ -25,7 +25,7 @@ impl Logs {
     pub(crate) async fn stop(&self, deadline: Monotonic) {
         self.stop_deadline.set(Some(deadline));
         join_all(self.dirs.working().map(|dir| self.stop_directory(dir, deadline))).await;
-        self.dirs.all().iter().for_each(|dir| dir.drive.leave());
+        self.dirs.all().iter().for_each(|dir| dir.drive.on_shard_stopped());
     }
 
     /// Whether the shard is stopping, and its deadline for optional work has passed.

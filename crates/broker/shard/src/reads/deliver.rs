@@ -42,7 +42,7 @@ impl Reads {
         let is_at_hand = part.offset >= replica.local_start_offset()
             && part.last_fetched_epoch.is_none()
             && replica.log.holds_in_memory(part.offset)
-            && (isolation == Isolation::ReadUncommitted || replica.log.aborts_plan(part.offset).is_none());
+            && (isolation == Isolation::ReadUncommitted || replica.log.plan_aborts_load(part.offset).is_none());
         is_at_hand.then(|| replica.log.readable_bytes(part.offset, replica.readable_end(isolation)))
     }
 }

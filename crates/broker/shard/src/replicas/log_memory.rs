@@ -164,21 +164,21 @@ impl Replicas {
     /// the entries may stay above the budget until segments are sealed, and each cycle would visit all logs in vain.
     pub(crate) fn limit_aborts(&self) {
         if self.log_memory.budgets.aborts.is_exceeded() {
-            self.table_mut().iter_mut().for_each(|replica| replica.log.fit_aborts());
+            self.table_mut().iter_mut().for_each(|replica| replica.log.fit_aborts_to_budget());
         }
     }
 
     /// Loads the entries about aborted transactions that a `read_committed` read from `offset` needs. The caller must
     /// use the entries before its next await, when they may be evicted again.
     pub(crate) async fn load_aborts(&self, id: PartitionId, offset: i64) -> Result<(), FetchError> {
-        let plan = || self.table().get(id)?.log.aborts_plan(offset);
+        let plan = || self.table().get(id)?.log.plan_aborts_load(offset);
         while plan().is_some() {
             let _memory = self.log_memory.reserve_for_recovery().await;
             // Another reader may have loaded the entries during the wait for memory.
             let Some(plan) = plan() else { break };
             let done = Box::pin(plan.execute()).await;
             self.limit_aborts();
-            let applied = self.table_mut().get_mut(id).map(|replica| replica.log.apply_aborts(done));
+            let applied = self.table_mut().get_mut(id).map(|replica| replica.log.apply_loaded_aborts(done));
             if let Some(error) = applied.and_then(Result::err).map(ReadError::Disk) {
                 if self.on_read_failed(id, &error) {
                     tracing::error!("{}: consumers of committed records get an error: {error}", self.cx.name_of(id));

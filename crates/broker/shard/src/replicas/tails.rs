@@ -38,7 +38,8 @@ pub(super) struct Tails {
 #[derive(Default)]
 struct CachedRecords {
     bytes: usize,
-    /// The logs that have cached records, ordered by the age of their oldest one ([`TailUsage::oldest`]).
+    /// The logs that have cached records, ordered by the age of their oldest one
+    /// ([`TailUsage::oldest_evictable_stamp`]).
     logs: BTreeSet<(u64, PartitionId)>,
 }
 
@@ -73,16 +74,18 @@ impl Tails {
         self.pinned_bytes = self.pinned_bytes - before.pinned_bytes + after.pinned_bytes;
         self.class_of(before).bytes -= before.cached_bytes;
         self.class_of(after).bytes += after.cached_bytes;
-        if (before.is_read, before.oldest) != (after.is_read, after.oldest) {
-            if let Some(stamp) = before.oldest {
+        if (before.has_recent_readers, before.oldest_evictable_stamp)
+            != (after.has_recent_readers, after.oldest_evictable_stamp)
+        {
+            if let Some(stamp) = before.oldest_evictable_stamp {
                 self.class_of(before).logs.remove(&(stamp, id));
             }
-            self.class_of(after).logs.extend(after.oldest.map(|stamp| (stamp, id)));
+            self.class_of(after).logs.extend(after.oldest_evictable_stamp.map(|stamp| (stamp, id)));
         }
     }
 
     fn class_of(&mut self, tail: TailUsage) -> &mut CachedRecords {
-        if tail.is_read { &mut self.with_readers } else { &mut self.without_readers }
+        if tail.has_recent_readers { &mut self.with_readers } else { &mut self.without_readers }
     }
 
     pub(super) fn keep_within_budget(&mut self, table: &mut Table) {
@@ -91,11 +94,11 @@ impl Tails {
             let before = replica.log.tail_usage();
             // A log whose class (with or without readers) has changed since it was counted loses nothing now. Counting
             // it again moves it to its new class.
-            if before.is_read == replica.tail.is_read {
+            if before.has_recent_readers == replica.tail.has_recent_readers {
                 replica.log.evict_oldest_chunk();
             }
             self.count(replica);
-            if before.is_read {
+            if before.has_recent_readers {
                 self.budget.on_evicted(before.cached_bytes - replica.tail.cached_bytes);
             }
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use model::{Monotonic, ShardId};
 use runtime::Rt;
-use storage::drive::{Claim, Drive, DriveShare, Lane};
+use storage::drive::{BackgroundWork, Claim, Drive, DriveHandle};
 
 use super::rig::{Rig, id};
 use crate::log_dir::FlushCycles;
@@ -42,7 +42,7 @@ impl Machine {
         self.rt.sleep_until(self.busy_until.get().after(self.model.latency)).await;
     }
 
-    async fn produce(self: Rc<Self>, drive: DriveShare, bytes: usize) {
+    async fn produce(self: Rc<Self>, drive: DriveHandle, bytes: usize) {
         let cycles = Rc::new(FlushCycles::new(self.rt.clone(), drive.clone()));
         loop {
             cycles.wake();
@@ -53,7 +53,7 @@ impl Machine {
         }
     }
 
-    async fn run_cycle(self: Rc<Self>, cycles: Rc<FlushCycles>, drive: DriveShare, bytes: usize) {
+    async fn run_cycle(self: Rc<Self>, cycles: Rc<FlushCycles>, drive: DriveHandle, bytes: usize) {
         let begun = self.rt.now();
         self.transfer(bytes).await;
         let time = self.rt.now().since(begun);
@@ -62,9 +62,9 @@ impl Machine {
         cycles.end(0);
     }
 
-    async fn read(self: Rc<Self>, drive: DriveShare) {
+    async fn read(self: Rc<Self>, drive: DriveHandle) {
         loop {
-            drive.claim(Lane::Transfer, PAGE_BYTES).run(self.transfer(PAGE_BYTES)).await;
+            drive.claim(BackgroundWork::Transfer, PAGE_BYTES).run(self.transfer(PAGE_BYTES)).await;
             self.read_bytes.update(|bytes| bytes + PAGE_BYTES);
         }
     }
@@ -84,7 +84,7 @@ fn load(model: Model, producing: usize, cycle_bytes: usize, readers: usize) -> O
     let rig = Rig::empty(1);
     let rt = &rig.shard.cx.rt;
     let clock = rt.clone();
-    let drive = DriveShare::new(Drive::new(32), ShardId(0), move || clock.now());
+    let drive = DriveHandle::new(Drive::new(32), ShardId(0), move || clock.now());
     let machine = Rc::new(Machine {
         rt: rt.clone(),
         model,
@@ -143,15 +143,15 @@ fn is_admitted(claim: &Claim) -> bool {
 #[test]
 fn write_backs_come_first_and_neither_they_nor_a_stopped_shard_starve_other_work() {
     let drive = Drive::new(2);
-    let [one, other] = [0, 1].map(|shard| DriveShare::new(drive.clone(), ShardId(shard), || Monotonic(0)));
+    let [one, other] = [0, 1].map(|shard| DriveHandle::new(drive.clone(), ShardId(shard), || Monotonic(0)));
     let admitted = |claims: &[Claim]| claims.iter().filter(|claim| is_admitted(claim)).count();
-    let large = one.claim(Lane::Upkeep, 1 << 30);
-    let reads = [(); 8].map(|()| one.claim(Lane::Transfer, 1 << 20));
-    let write_backs = [(); 8].map(|()| other.claim(Lane::WriteBack, 1 << 20));
+    let large = one.claim(BackgroundWork::Upkeep, 1 << 30);
+    let reads = [(); 8].map(|()| one.claim(BackgroundWork::Transfer, 1 << 20));
+    let write_backs = [(); 8].map(|()| other.claim(BackgroundWork::WriteBack, 1 << 20));
     assert_eq!([admitted(&write_backs), admitted(&reads)], [1, 1]);
     drop(large);
     assert_eq!([admitted(&write_backs), admitted(&reads)], [3, 1]);
-    other.leave();
+    other.on_shard_stopped();
     assert_eq!(admitted(&reads), 4);
 }
 
@@ -163,7 +163,8 @@ fn producers_do_not_wait_for_the_budget_and_a_write_back_that_does_is_no_stall()
         rig.produce(0, 10);
     }
     let dir = &rig.shard.dirs.all()[0];
-    let _busy = [Lane::WriteBack, Lane::Transfer, Lane::Upkeep].map(|lane| dir.drive.claim(lane, 1 << 40));
+    let _busy = [BackgroundWork::WriteBack, BackgroundWork::Transfer, BackgroundWork::Upkeep]
+        .map(|lane| dir.drive.claim(lane, 1 << 40));
     dir.write_back_soon(id(0));
     rig.pass(2 * limits::DISK_TROUBLE_MAX);
     assert!(is_owed() && !rig.shard.dirs.any_stalls_for(MS));
@@ -175,7 +176,7 @@ fn producers_do_not_wait_for_the_budget_and_a_write_back_that_does_is_no_stall()
 fn a_consumer_of_a_backlog_waits_for_the_budget_and_an_urgent_read_overtakes_it() {
     let rig = Rig::new(1);
     (0..40).for_each(|_| rig.produce(0, 500_000));
-    let busy = rig.shard.dirs.all()[0].drive.claim(Lane::Transfer, 1 << 40);
+    let busy = rig.shard.dirs.all()[0].drive.claim(BackgroundWork::Transfer, 1 << 40);
     let plan = || rig.shard.replicas.table_mut().get_mut(id(0)).unwrap().plan_read(0..1, 1, true).unwrap();
     let has_read = Rc::new(Cell::new(false));
     let read = plan().execute_paced();
@@ -194,7 +195,7 @@ fn a_save_skips_the_budget_once_a_deletion_waits_for_it() {
     let rig = Rig::empty(1);
     rig.create_topic(1, 1, 1 << 20);
     let dir = rig.shard.dirs.all()[0].clone();
-    let _busy = dir.drive.claim(Lane::Upkeep, 1 << 40);
+    let _busy = dir.drive.claim(BackgroundWork::Upkeep, 1 << 40);
     (0..3).for_each(|_| rig.produce(0, 500_000));
     rig.pass(200 * MS);
     assert_eq!(rig.shard.replicas.table().get(id(0)).unwrap().log.recovery_point(), 0);

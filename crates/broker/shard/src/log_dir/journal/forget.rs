@@ -15,7 +15,7 @@ use crate::log_dir::{LogDir, NotOpened};
 impl Journalling {
     /// The number of the first journal entry that a restart might still replay.
     fn forgotten_below(&self) -> u64 {
-        self.cleared_below.max(self.made().map_or(0, Journal::overwritten_below)).max(1)
+        self.cleared_below.max(self.made().map_or(0, Journal::entries_overwritten_below)).max(1)
     }
 
     /// Forgets the departed replicas whose journal entries can no longer be replayed.

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use model::PartitionId;
-use storage::drive::{Claim, Lane, OPERATION_BYTES};
+use storage::drive::{BackgroundWork, Claim, OPERATION_BYTES};
 use storage::flush_cycle;
 
 use super::{FlushCycle, trust};
@@ -56,7 +56,7 @@ impl Logs {
         // The group is not in flight yet, and the flush loop asks for no other while it holds this one.
         write_backs.begun = None;
         let bytes = ids.iter().map(|id| unwritten(*id).bytes + OPERATION_BYTES).sum();
-        Some(DueWriteBacks { ids, claim: dir.drive.claim(Lane::WriteBack, bytes) })
+        Some(DueWriteBacks { ids, claim: dir.drive.claim(BackgroundWork::WriteBack, bytes) })
     }
 
     /// Plans the writes of a group that the drive's budget has admitted, and starts the task that executes them.
