@@ -210,7 +210,7 @@ impl Newcomer<'_> {
         {
             drop(self.reserve_message_memory(HANDSHAKE_RESERVATION_BYTES).await);
         }
-        let place = if step.is_hello { Some(self.newcomers.queued_handshakes.acquire(1).await) } else { None };
+        let place = if step.is_client_hello { Some(self.newcomers.queued_handshakes.acquire(1).await) } else { None };
         (pause, place)
     }
 

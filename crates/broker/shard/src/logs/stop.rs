@@ -25,7 +25,7 @@ impl Logs {
     pub(crate) async fn stop(&self, optional_work_deadline: Monotonic) {
         self.optional_work_deadline.set(Some(optional_work_deadline));
         join_all(self.dirs.working().map(|dir| self.stop_directory(dir, optional_work_deadline))).await;
-        self.dirs.all().iter().for_each(|dir| dir.drive.leave());
+        self.dirs.all().iter().for_each(|dir| dir.drive.on_shard_stopped());
     }
 
     /// Whether the shard is stopping, and its deadline for optional work has passed.
