@@ -93,7 +93,7 @@ struct HandleState {
 
 impl fmt::Debug for DriveHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DriveShare")
+        f.write_str("DriveHandle")
     }
 }
 

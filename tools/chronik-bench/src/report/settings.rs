@@ -61,7 +61,10 @@ fn describe_records(options: &Options) -> Vec<String> {
     let all = [
         Some(format!("{} B", options.message_size)),
         options.compressibility.map(|ratio| format!("compressibility {ratio}")),
-        options.payload_file.as_ref().map(|file| format!("{} from {file:?}", count_with_noun(file.value_count(), "value"))),
+        options
+            .payload_file
+            .as_ref()
+            .map(|file| format!("{} from {file:?}", count_with_noun(file.value_count(), "value"))),
         options.keys.map(|keys| count_with_noun(keys, "key")),
         (options.key_skew > 0.0).then(|| format!("key skew {}", options.key_skew)),
         (options.partitioner == Partitioner::Sticky).then(|| "sticky partitioner".to_owned()),

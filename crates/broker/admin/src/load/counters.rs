@@ -88,7 +88,10 @@ fn times_without_buckets(histogram: &LatencyMs) -> Times {
 }
 
 pub(super) fn times_with_buckets(histogram: &LatencyMs) -> Times {
-    Times { counts_by_upper_bound_us: histogram.counts_by_upper_bound_us().collect(), ..times_without_buckets(histogram) }
+    Times {
+        counts_by_upper_bound_us: histogram.counts_by_upper_bound_us().collect(),
+        ..times_without_buckets(histogram)
+    }
 }
 
 fn as_ns(time: Duration) -> u64 {

@@ -33,7 +33,8 @@ pub(super) fn find_saturated_beside_idle(shards: &[ShardRates], traffic: &[Shard
     let saturated = shards.iter().filter(|it| it.working_fraction >= SATURATED_TIME_FRACTION);
     let ShardRates { broker, shard, .. } =
         saturated.clone().max_by(|a, b| a.working_fraction.total_cmp(&b.working_fraction))?;
-    let idle = shards.iter().filter(|it| it.working_fraction + it.cpu_wait_fraction.unwrap_or(0.0) < IDLE_TIME_FRACTION);
+    let idle =
+        shards.iter().filter(|it| it.working_fraction + it.cpu_wait_fraction.unwrap_or(0.0) < IDLE_TIME_FRACTION);
     let idle_bytes: u64 = idle.clone().filter_map(|it| traffic.get(it.shard)).map(|it| it.bytes).sum();
     let idle = idle.count();
     let mean_idle_bytes = idle_bytes.checked_div(idle as u64)?;

@@ -45,8 +45,10 @@ async fn handle_heartbeat(
     }
     let config = read_config();
     let query = StartQuery::First { first_offset: config.first_offset, reads_committed: config.reads_committed };
-    let starts =
-        broker.shard.find_share_starts(FindStarts(awaiting_start_offsets.into_iter().map(|id| (id, query)).collect())).await;
+    let starts = broker
+        .shard
+        .find_share_starts(FindStarts(awaiting_start_offsets.into_iter().map(|id| (id, query)).collect()))
+        .await;
     if starts.is_empty() {
         return Ok(beat);
     }

@@ -42,7 +42,8 @@ impl PartitionFetch {
     /// rises again for this partition, so a fetch that reads several times gets no more records than one that reads
     /// once.
     fn limit_to_fair_share(&mut self, state: &SharePartitionState) {
-        self.demand.allowance = self.demand.allowance.min(self.grant.record_count() + state.allowance(self.demand.holder));
+        self.demand.allowance =
+            self.demand.allowance.min(self.grant.record_count() + state.allowance(self.demand.holder));
     }
 
     /// The next offset that this fetch should read. `None` if there is no such offset, or if it is below the end of the
@@ -141,7 +142,12 @@ impl Queues {
         if let Some(replica) = self.replicas.serving(share.partition) {
             replica.metrics.counters.bytes_out.add_from_any_thread(records.len() as u64);
         }
-        Ok(Acquired { records, is_alone: grant.excludes_other_partitions(), deliveries: grant.deliveries, withheld_bytes: None })
+        Ok(Acquired {
+            records,
+            is_alone: grant.excludes_other_partitions(),
+            deliveries: grant.deliveries,
+            withheld_bytes: None,
+        })
     }
 
     /// Reads and locks records until the fetch is full or the partition has no more for it.

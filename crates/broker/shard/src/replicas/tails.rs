@@ -80,7 +80,9 @@ impl Tails {
             if let Some(stamp) = before.oldest_evictable_stamp {
                 self.cached_records_for(before).logs_by_oldest_record.remove(&(stamp, id));
             }
-            self.cached_records_for(after).logs_by_oldest_record.extend(after.oldest_evictable_stamp.map(|stamp| (stamp, id)));
+            self.cached_records_for(after)
+                .logs_by_oldest_record
+                .extend(after.oldest_evictable_stamp.map(|stamp| (stamp, id)));
         }
     }
 

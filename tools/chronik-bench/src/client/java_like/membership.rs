@@ -176,8 +176,9 @@ impl Membership {
     /// Sends LeaveGroup, if the consumer has joined its group.
     pub(super) fn leave(self, cluster: &mut ClusterMetadata) {
         if let Some(request) = self.member.leave_request() {
-            let address =
-                cluster.connect_to_any_broker().and_then(|mut wire| group::coordinator_address(&self.member, &mut wire));
+            let address = cluster
+                .connect_to_any_broker()
+                .and_then(|mut wire| group::coordinator_address(&self.member, &mut wire));
             // A failure to leave is ignored: the coordinator removes the member when its session expires.
             let _ = address
                 .and_then(|it| connect(&it, &self.plan.options.login())?.call(&request, LEAVE_GROUP_VERSION_MAX));
