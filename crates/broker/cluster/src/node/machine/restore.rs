@@ -18,7 +18,7 @@
 //!   voters, or a leader that it has followed already.
 //! * The result of a recovery replaces this node's metadata only if that has no controller of its own.
 //!
-//! *Not here*: how a copy is recognised (`raft_log::origin`), the states of a copy (`copy_state`), the record of the
+//! *Not here*: how a copy is recognised (`raft_log::origin`), the states of a copy (`restore_state`), the record of the
 //! statuses (`member_statuses`), how histories are compared (`metadata::image`).
 
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ use model::BrokerId;
 use raft::eraftpb::{Message, MessageType};
 use raft::{INVALID_ID, StateRole};
 
-use super::copy_state::RestoreState;
+use super::restore_state::RestoreState;
 use super::{ELECTION_TICKS, Machine};
 use crate::peer::status::{EntryId, NodeStatus, StatusKey};
 
