@@ -81,8 +81,8 @@ fn swept_combinations(options: &Options, arguments: &[String]) -> Result<Vec<Vec
     Ok(points)
 }
 
-/// Parses and checks the command line `arguments` with the flags `swept` appended. `typed_options` is the result of
-/// parsing `arguments` alone.
+/// Returns the options of one point of a sweep: those of the user's command line `arguments`, with the flags `swept`
+/// appended. `typed_options` is the result of parsing `arguments` alone.
 fn options_with(typed_options: &Options, arguments: &[String], swept: &[SweptValue]) -> Result<Options> {
     let checked = |options: Options| options.check().map(|()| options);
     if swept.is_empty() {

@@ -57,6 +57,7 @@ type ArrivalNumber = u64;
 pub(super) struct Newcomers {
     pending_logins: RefCell<BTreeMap<ArrivalNumber, Rc<PendingLogin>>>,
     next_arrival: Cell<ArrivalNumber>,
+    /// Has one permit for each of the [`QUEUED_HANDSHAKES_MAX`] TLS handshakes that may wait for a helper thread.
     queued_handshakes: Budget,
     /// The size of each large login message that has reserved memory and has not fully arrived.
     incomplete_message_bytes: RefCell<BTreeMap<ArrivalNumber, usize>>,

@@ -21,7 +21,8 @@ use super::{BACKOFF, Queues, epoch_history};
 use crate::calls::SHARE_STARTS_WAIT;
 
 const SLOW_SEARCHES_MAX: usize = 64;
-/// How long a start offset that a slow search has found is kept, so that a later heartbeat of the group can fetch it.
+/// How long the result of a [`SlowStartSearch`] is kept. The share group's coordinator asks for it again at the next
+/// heartbeat of a member.
 const FOUND_START_KEPT_FOR: Duration = Duration::from_secs(60);
 
 type StartSearch = Shared<LocalBoxFuture<'static, Option<Start>>>;

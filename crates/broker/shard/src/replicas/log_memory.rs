@@ -158,8 +158,8 @@ fn log_limits(shard_bytes: usize, open_files_max: u64, shards: usize) -> LogLimi
 }
 
 impl Replicas {
-    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns the growth
-    /// of the tails and the read cache, in bytes.
+    /// Shrinks the caches while the process is short of memory, and lets them grow again afterwards. Returns by how many
+    /// bytes the limits of the tails and the read cache now exceed their ordinary size.
     pub(crate) fn on_memory_left(&self, memory: MemoryLeft) -> usize {
         let (remote_store_bytes, _) = self.remote.memory();
         self.log_memory.resize_caches(memory, remote_store_bytes, &mut self.table_mut())

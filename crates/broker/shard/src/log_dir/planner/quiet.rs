@@ -60,7 +60,9 @@ pub(super) struct QuietLog {
 /// The quiet logs of a journal, divided into those that write back now and those that wait for a later round.
 #[derive(Default)]
 pub(super) struct QuietLogs {
+    /// The logs that write their records to their own files in this round of housekeeping.
     pub(super) due: VecDeque<PartitionId>,
+    /// The logs whose records stay only in the journal until a later round.
     pub(super) postponed: VecDeque<PartitionId>,
 }
 

@@ -35,8 +35,8 @@ use storage::producers::{ProducerVerdict, SequenceError, sequence_distance};
 
 use super::refusals::{REFUSAL_KEPT_FOR, RefusalFacts};
 
-/// How long a leader waits for the batch that fills a gap in a producer's sequence numbers. Even on a busy machine, the
-/// client has had time to send the batch by then.
+/// For how long a leader answers a gap in a producer's sequence numbers with a retriable error, in case the missing
+/// batch still comes. Even on a busy machine, the client has had time to send that batch by then.
 const SEQUENCE_GAP_WAIT: Duration = Duration::from_secs(2);
 
 /// What the log's producer table says about a batch.
