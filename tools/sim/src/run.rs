@@ -171,8 +171,10 @@ impl Run {
                 Some(Restored::Unsafely) => self.audit.on_fork(&mut self.world),
                 None => {}
             }
+            self.status.set_stalled_disk(nemesis.has_stalled_disk());
         }
         nemesis.relent(&mut self.world);
+        self.status.set_stalled_disk(false);
         Ok(())
     }
 

@@ -34,6 +34,7 @@ struct Inner {
     working: RefCell<BTreeMap<String, Phase>>,
     /// The topics that the operator has deleted, each with the time at which it was back.
     deleted_until_ns: RefCell<BTreeMap<&'static str, u64>>,
+    has_stalled_disk: Cell<bool>,
     breach: RefCell<Option<Breach>>,
 }
 
@@ -70,6 +71,15 @@ impl Status {
 
     pub(crate) fn is_listed_since(&self, topic: &str, since_ns: u64) -> bool {
         self.0.deleted_until_ns.borrow().get(topic).is_none_or(|until_ns| *until_ns <= since_ns)
+    }
+
+    /// Whether the disk of some broker completes no operation for seconds.
+    pub(crate) fn has_stalled_disk(&self) -> bool {
+        self.0.has_stalled_disk.get()
+    }
+
+    pub(crate) fn set_stalled_disk(&self, is_stalled: bool) {
+        self.0.has_stalled_disk.set(is_stalled);
     }
 
     pub(crate) fn note(&self, outcome: Result<(), Breach>) {

@@ -83,6 +83,13 @@ fn end_of(client: &Client, part: &PartitionData) -> i64 {
     if client.topic.mix.is_read_committed() { part.last_stable_offset } else { part.high_watermark }
 }
 
+/// Whether a fetch at this offset may return nothing although the log has more. Its records may not be downloaded yet.
+/// Or a read that waits for a stalled disk may hold the whole of a tiny budget for fetched records.
+fn may_get_nothing(client: &Client, partition: i32, offset: i64) -> bool {
+    let may_lack_memory = client.mix.fetched_bytes_max.is_some() && client.status.has_stalled_disk();
+    may_lack_memory || client.is_remote(partition, offset)
+}
+
 impl Read<'_> {
     fn new(client: &Client, partition: i32) -> Read<'_> {
         let leader_epoch = client.leader_epoch(partition);
@@ -164,7 +171,7 @@ impl Read<'_> {
         let taken = self.take(&part, offsets);
         client.check(Checker::OneValue, partition, taken);
         client.log(format_args!("{partition}: {before} to {} of {end}", self.due));
-        if self.due > before || !client.is_remote(partition, before) {
+        if self.due > before || !may_get_nothing(client, partition, before) {
             client.check(Checker::ReaderEnds, partition, offsets.on_advanced(before, self.due));
         }
         Ok(self.due < end)

@@ -113,4 +113,9 @@ impl Nemesis {
         disk.stall_until(until_ns);
         self.mends.push((until_ns, Mend::WakeDisk(victim)));
     }
+
+    /// Whether a stall that [`Self::stall_disk`] began still lasts.
+    pub(crate) fn has_stalled_disk(&self) -> bool {
+        self.mends.iter().any(|(_, mend)| matches!(mend, Mend::WakeDisk(_)))
+    }
 }
