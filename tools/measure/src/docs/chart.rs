@@ -46,7 +46,7 @@ const COLUMNS: [Column; 4] = [
 
 /// The two brokers, in the order of their bars. A side's name is also the CSS class of its colour.
 const SIDES: [Side; 2] = [Side::Chronik, Side::Kafka];
-/// Neither broker counts as better unless the larger of the two figures exceeds the smaller by this factor.
+/// A broker counts as better only if the two figures differ by more than this factor, in its favour, in every round.
 const TIE_FACTOR: f64 = 1.03;
 
 // The layout, in pixels. GitHub shows a README about 840 pixels wide.
@@ -164,10 +164,10 @@ impl ChartLine<'_> {
         if is_rate_fixed && column.figure.key == MB_PER_S.key {
             return None;
         }
-        let chronik = self.median(Side::Chronik, column)?;
-        let kafka = self.median(Side::Kafka, column)?;
-        let is_tie = chronik.max(kafka) <= chronik.min(kafka) * TIE_FACTOR;
-        let is_chronik_better = (chronik > kafka) == column.is_higher_better;
+        let ratio = self.stored.turns.ratio(Side::Kafka, column.figure)?;
+        let is_chronik_higher = ratio.min > TIE_FACTOR;
+        let is_tie = !is_chronik_higher && ratio.max >= 1.0 / TIE_FACTOR;
+        let is_chronik_better = is_chronik_higher == column.is_higher_better;
         (!is_tie).then_some(if is_chronik_better { Side::Chronik } else { Side::Kafka })
     }
 
@@ -209,7 +209,7 @@ fn head() -> String {
         svg += &text("bold", left + 18, 27, name);
     }
     let legend =
-        "Bars start at zero, and each pair has its own scale. A pair is tinted in the colour of the better broker.";
+        "Each pair of bars has its own scale, from zero. A tint marks the broker that was better in every round.";
     svg += &text("muted", column_left(0), 27, legend);
     for (index, column) in COLUMNS.iter().enumerate() {
         let direction = if column.is_higher_better { "higher is better" } else { "lower is better" };

@@ -63,6 +63,20 @@ fn the_readme_shows_the_shards_and_no_winner_of_a_fixed_rate() {
 }
 
 #[test]
+fn the_chart_names_no_winner_if_the_rounds_disagree() {
+    let rounds = |rates: [f64; 3]| rates.map(|rate| Turn::default().with(MB_PER_S, rate)).to_vec();
+    let tints = |chronik| {
+        let turns = Turns([(Side::Chronik, rounds(chronik)), (Side::Kafka, rounds([100.0; 3]))].into());
+        let (_, svg) = readme_and_chart("fast/bulk", turns);
+        ["chronik better", "kafka better"].map(|class| svg.matches(class).count())
+    };
+    assert_eq!(tints([110.0, 120.0, 130.0]), [1, 0]);
+    assert_eq!(tints([70.0, 80.0, 90.0]), [0, 1]);
+    assert_eq!(tints([90.0, 120.0, 130.0]), [0, 0]);
+    assert_eq!(tints([102.0; 3]), [0, 0]);
+}
+
+#[test]
 fn bars_are_proportional_to_their_figures() {
     let turns = one_round(&[(Side::Chronik, &[(MB_PER_S, 25.0)]), (Side::Kafka, &[(MB_PER_S, 100.0)])]);
     let (_, svg) = readme_and_chart("fast/bulk", turns);
