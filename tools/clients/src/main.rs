@@ -5,7 +5,7 @@
 //! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
 //! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
 //!   is written into the table.
-//! Why the gate runs only a few of these tests: running all suites takes half an hour.
+//! Why the gate runs only a few of these tests: running all suites takes about an hour.
 
 #![expect(unsafe_code, reason = "enters a new network namespace")]
 
