@@ -25,6 +25,9 @@ const FILL_ARGUMENTS: &str = "--message-size 1024 --batch-records 500 --concurre
 /// A load with retention is measured until a segment should have been deleted. The first attempt waits at most this
 /// many seconds for that, even if the side is slow.
 const RETENTION_WAIT_S_MAX: f64 = 10.0;
+/// A load with retention is measured for at least this many seconds. Chronik deletes a segment only after it has saved
+/// the log's state, which a busy log does every 5 s. A shorter turn would contain either no deletions or too many.
+const RETENTION_TURN_S_MIN: f64 = 5.0;
 /// The fraction of the free disk space that one run may fill. A run is shortened if it would fill more at the rate of
 /// the warm-up.
 const FREE_SPACE_FRACTION_MAX: f64 = 0.6;
@@ -90,7 +93,8 @@ impl TopicUnderLoad<'_> {
         let records = Shape { record_bytes: 1024, ..*self.shape }.records_in(FILL_SEGMENTS);
         self.write(&format!("{FILL_ARGUMENTS} --records {records}"))?;
         // The partitions fill their segments at the same pace, so all delete at about the same time.
-        let needed_s = (self.shape.records_in(1) as f64 / records_per_s).min(RETENTION_WAIT_S_MAX).max(seconds);
+        let segment_s = self.shape.records_in(1) as f64 / records_per_s;
+        let needed_s = segment_s.clamp(RETENTION_TURN_S_MIN, RETENTION_WAIT_S_MAX).max(seconds);
         for seconds in [needed_s, needed_s * 2.0] {
             if let (turn, 1..) = self.measure(seconds)? {
                 return Ok(turn);
