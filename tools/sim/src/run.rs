@@ -171,10 +171,10 @@ impl Run {
                 Some(Restored::Unsafely) => self.audit.on_fork(&mut self.world),
                 None => {}
             }
-            self.status.set_stalled_disk(nemesis.has_stalled_disk());
+            self.status.set_stalled_brokers(nemesis.stalled_machines().map(|id| self.world.ip(id)).collect());
         }
         nemesis.relent(&mut self.world);
-        self.status.set_stalled_disk(false);
+        self.status.set_stalled_brokers(Vec::new());
         Ok(())
     }
 

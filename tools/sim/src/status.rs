@@ -4,6 +4,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use crate::check::Breach;
@@ -34,7 +35,8 @@ struct Inner {
     working: RefCell<BTreeMap<String, Phase>>,
     /// The topics that the operator has deleted, each with the time at which it was back.
     deleted_until_ns: RefCell<BTreeMap<&'static str, u64>>,
-    has_stalled_disk: Cell<bool>,
+    /// The addresses of the brokers that have a stalled disk.
+    stalled_brokers: RefCell<Vec<IpAddr>>,
     breach: RefCell<Option<Breach>>,
 }
 
@@ -73,13 +75,13 @@ impl Status {
         self.0.deleted_until_ns.borrow().get(topic).is_none_or(|until_ns| *until_ns <= since_ns)
     }
 
-    /// Whether the disk of some broker completes no operation for seconds.
-    pub(crate) fn has_stalled_disk(&self) -> bool {
-        self.0.has_stalled_disk.get()
+    /// Whether a disk of this broker completes no operation for seconds.
+    pub(crate) fn has_stalled_disk(&self, broker: IpAddr) -> bool {
+        self.0.stalled_brokers.borrow().contains(&broker)
     }
 
-    pub(crate) fn set_stalled_disk(&self, is_stalled: bool) {
-        self.0.has_stalled_disk.set(is_stalled);
+    pub(crate) fn set_stalled_brokers(&self, brokers: Vec<IpAddr>) {
+        self.0.stalled_brokers.replace(brokers);
     }
 
     pub(crate) fn note(&self, outcome: Result<(), Breach>) {

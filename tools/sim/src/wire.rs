@@ -27,6 +27,8 @@ pub(crate) struct Wire {
     write: WriteHalf,
     next_correlation_id: i32,
     waiting: VecDeque<i32>,
+    /// The address of the broker at the other end.
+    pub broker: SocketAddr,
     pub answer_time: Duration,
     pub client_id: Option<&'static str>,
 }
@@ -41,6 +43,7 @@ impl Wire {
             write,
             next_correlation_id: 0,
             waiting: VecDeque::new(),
+            broker: address,
             answer_time: ANSWER_TIME,
             client_id: None,
         })

@@ -84,9 +84,9 @@ fn end_of(client: &Client, part: &PartitionData) -> i64 {
 }
 
 /// Whether a fetch at this offset may return nothing although the log has more. Its records may not be downloaded yet.
-/// Or a read that waits for a stalled disk may hold the whole of a tiny budget for fetched records.
-fn may_get_nothing(client: &Client, partition: i32, offset: i64) -> bool {
-    let may_lack_memory = client.mix.fetched_bytes_max.is_some() && client.status.has_stalled_disk();
+/// Or a read that waits for a stalled disk may hold the whole of that broker's tiny budget for fetched records.
+fn may_get_nothing(client: &Client, wire: &Wire, partition: i32, offset: i64) -> bool {
+    let may_lack_memory = client.mix.fetched_bytes_max.is_some() && client.status.has_stalled_disk(wire.broker.ip());
     may_lack_memory || client.is_remote(partition, offset)
 }
 
@@ -171,7 +171,7 @@ impl Read<'_> {
         let taken = self.take(&part, offsets);
         client.check(Checker::OneValue, partition, taken);
         client.log(format_args!("{partition}: {before} to {} of {end}", self.due));
-        if self.due > before || !may_get_nothing(client, partition, before) {
+        if self.due > before || !may_get_nothing(client, wire, partition, before) {
             client.check(Checker::ReaderEnds, partition, offsets.on_advanced(before, self.due));
         }
         Ok(self.due < end)

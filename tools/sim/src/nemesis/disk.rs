@@ -114,8 +114,11 @@ impl Nemesis {
         self.mends.push((until_ns, Mend::WakeDisk(victim)));
     }
 
-    /// Whether a stall that [`Self::stall_disk`] began still lasts.
-    pub(crate) fn has_stalled_disk(&self) -> bool {
-        self.mends.iter().any(|(_, mend)| matches!(mend, Mend::WakeDisk(_)))
+    /// The machines on which a stall that [`Self::stall_disk`] began still lasts.
+    pub(crate) fn stalled_machines(&self) -> impl Iterator<Item = MachineId> {
+        self.mends.iter().filter_map(|(_, mend)| match mend {
+            Mend::WakeDisk(machine) => Some(*machine),
+            _ => None,
+        })
     }
 }

@@ -159,7 +159,7 @@ impl Session<'_, '_> {
             |part: &PartitionData| part.error_code == 0 && part.records.as_ref().is_none_or(|it| it.is_empty());
         if parts.iter().all(is_empty) {
             for Member { read, end, .. } in self.members.iter().filter(|member| member.sent.is_some()) {
-                if read.due < *end && !may_get_nothing(client, read.partition, read.due) {
+                if read.due < *end && !may_get_nothing(client, &self.wire, read.partition, read.due) {
                     let breach = anyhow!("a session returns nothing at {}, below {end}", read.due);
                     client.check(Checker::ReaderEnds, read.partition, Err(breach));
                 }
