@@ -13,13 +13,14 @@ mod source;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use kafka_client::Settings;
 use kafka_client::wire::Wire;
 
 use crate::audit::Ledger;
 use crate::clock::{nanoseconds, now_ns};
 use crate::figures::SharedRecorder;
+use crate::interrupt;
 use crate::load::{Load, Window};
 use crate::options::{ClientKind, Options};
 use crate::payload::Payloads;
@@ -28,6 +29,8 @@ use crate::traffic::Traffic;
 
 /// How long a client keeps waiting for responses after `--timeout` is over.
 const DRAIN_GRACE_AFTER_TIMEOUT: Duration = Duration::from_secs(5);
+/// What [`Plan::silence_max`] allows beyond the times that the options name. A cluster fails over within this time.
+const SILENCE_GRACE: Duration = Duration::from_secs(10);
 pub(crate) const CLIENT_ID: &str = "chronik-bench";
 
 /// Connects to the first of `host:port,...` that answers, for occasional requests.
@@ -65,6 +68,26 @@ impl Plan {
             payloads: Payloads::new(options, distinct_value_count),
             run: rand::random(),
         }
+    }
+
+    /// Fails if the thread that has this recorder must stop waiting for the brokers: the user has interrupted the run,
+    /// or the run counts records and has gone too long without a success. A run with a duration ends by itself.
+    pub(crate) fn check_may_wait(&self, recorder: &SharedRecorder) -> Result<()> {
+        interrupt::check()?;
+        if self.options.records.is_some() {
+            let silence = Duration::from_nanos(recorder.lock().silence_ns(now_ns()));
+            ensure!(silence < self.silence_max(), "no broker has acknowledged anything for {} s", silence.as_secs());
+        }
+        Ok(())
+    }
+
+    /// The time in which a thread's next request becomes due and is sent, and in which two requests in a row time out.
+    fn silence_max(&self) -> Duration {
+        let options = &self.options;
+        let records_of_all_threads = options.records_per_request() as f64 * f64::from(options.threads);
+        let interval_s = options.rate().map_or(0.0, |rate| records_of_all_threads / rate);
+        let waits_s = interval_s + options.linger_ms / 1e3 + 2.0 * options.timeout.as_secs_f64();
+        Duration::try_from_secs_f64(waits_s).unwrap_or(Duration::MAX).saturating_add(SILENCE_GRACE)
     }
 
     /// Returns the numbers of the producers that the given sending thread serves.

@@ -37,9 +37,9 @@ use crate::clock::{nanoseconds, now_ns, unix_ms};
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
 use crate::options::{Acks, Options};
+use crate::sys;
 use crate::topic::{self, Topics};
 use crate::traffic::Traffic;
-use crate::{interrupt, sys};
 
 const BATCHES: u64 = 16;
 const BATCHES_BYTES: u64 = 32 << 20;
@@ -168,7 +168,7 @@ impl Client {
 
     /// Writes queued requests, waits for the sockets, and reads answers. Connections that fail are dropped.
     fn send_and_receive(&mut self, timeout_ns: u64, recorder: &SharedRecorder) -> Result<()> {
-        interrupt::check()?;
+        self.plan.check_may_wait(recorder)?;
         for connection_index in (0..self.connections.len()).rev() {
             if let Err(error) = self.connections[connection_index].connection.write() {
                 self.on_connection_error(connection_index, &error, recorder);

@@ -136,6 +136,11 @@ impl Recorder {
         }
     }
 
+    /// The time since the last successful response, or since the run's start if there was none.
+    pub(crate) fn silence_ns(&self, now_ns: u64) -> u64 {
+        now_ns.saturating_sub(self.last_answer_ns.max(self.window.start_ns))
+    }
+
     pub(crate) fn failed(&self) -> u64 {
         self.errors.values().sum()
     }

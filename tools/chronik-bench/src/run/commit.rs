@@ -21,7 +21,6 @@ use crate::client::Plan;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
 use crate::group::{self, Connections, SESSION_TIMEOUT_MS_MAX};
-use crate::interrupt;
 use crate::load::{Load, Step, Window};
 use crate::sys;
 use crate::topic::Topics;
@@ -132,7 +131,7 @@ impl<'a> Committers<'a> {
         let mut next = 0;
         let mut stopped_ns = None;
         loop {
-            interrupt::check()?;
+            self.plan.check_may_wait(recorder)?;
             let now_ns = now_ns();
             let outstanding = self.slots.len() - self.idle.len();
             match load.step(now_ns, outstanding as u64, 1) {

@@ -6,6 +6,10 @@ use rdkafka::mocking::MockCluster;
 use rdkafka::producer::DefaultProducerContext;
 
 use super::*;
+use crate::client::Sender;
+use crate::clock::now_ns;
+use crate::figures::SharedRecorder;
+use crate::load::{Load, Window};
 
 struct Cluster {
     mock: MockCluster<'static, DefaultProducerContext>,
@@ -175,6 +179,34 @@ fn a_run_continues_after_a_broker_outage_and_shows_it_in_the_latency() {
     assert!(figures.messages > 1000, "{figures:?}");
     assert!(figures.max_ms.unwrap() > 200.0, "the outage is charged to the records that were due in it: {figures:?}");
     assert!(figures.errors.keys().all(|code| code == "ConnectionLost"), "{figures:?}");
+}
+
+#[test]
+fn a_run_that_counts_records_fails_when_the_brokers_stay_away() {
+    let fails = |arguments: &str| {
+        let cluster = Cluster::new(1, 1);
+        let options = cluster.options(&format!("--warm-up 0s --records 1000000000 --timeout 300ms {arguments}"));
+        let topics = topic::prepare(&options, &mut Vec::new()).unwrap();
+        let plan = Arc::new(Plan::new(&effective_options(&options, &topics), topics));
+        let sender = Sender::connect(&plan, 0).unwrap();
+        cluster.mock.broker_down(1).unwrap();
+        let window = Window::new(&options, now_ns());
+        let outcome = sender.run(Load::new(&options, window, 0), window, &SharedRecorder::new(window));
+        let error = outcome.err().expect(arguments).to_string();
+        assert!(error.starts_with("no broker has acknowledged anything for 1"), "{arguments}: {error}");
+    };
+    let runs = [
+        "--client raw",
+        "--client raw --rate 100",
+        "--client java-like",
+        "--client librdkafka",
+        "--client librdkafka --rate 100",
+    ];
+    std::thread::scope(|scope| {
+        for arguments in runs {
+            scope.spawn(|| fails(arguments));
+        }
+    });
 }
 
 #[test]

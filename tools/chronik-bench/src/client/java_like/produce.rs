@@ -20,8 +20,8 @@ use crate::clock::now_ns;
 use crate::figures::SharedRecorder;
 use crate::load::{Load, Step};
 use crate::options::Options;
+use crate::sys;
 use crate::traffic::Traffic;
-use crate::{interrupt, sys};
 
 /// The limit on the bytes in one thread's batches, like Java's `buffer.memory`. At the limit, a run with a fixed rate
 /// stops appending records, and falls behind its schedule.
@@ -127,7 +127,7 @@ impl Producers {
     /// Sends the requests that are ready. Then waits for responses and handles them, at most until `until_ns` or until
     /// the next request is ready.
     fn send_and_receive(&mut self, mut until_ns: u64, recorder: &SharedRecorder) -> Result<()> {
-        interrupt::check()?;
+        self.shared.plan.check_may_wait(recorder)?;
         for producer in self.producers.iter_mut().filter(|producer| !producer.is_idle()) {
             until_ns = until_ns.min(producer.send_ready_requests(&mut self.shared, recorder));
         }

@@ -108,8 +108,8 @@ impl Producers {
             producer_index: 0,
         };
         match send_loop.load {
-            Load::Closed(_) => send_loop.run_closed_loop(),
-            Load::Open(_) => send_loop.run_open_loop(window),
+            Load::Closed(_) => send_loop.run_closed_loop()?,
+            Load::Open(_) => send_loop.run_open_loop(window)?,
         }
         let stopped_ns = now_ns();
         interrupt::check()?;
@@ -152,24 +152,27 @@ struct SendLoop<'a> {
 }
 
 impl SendLoop<'_> {
-    fn run_closed_loop(&mut self) {
+    fn run_closed_loop(&mut self) -> Result<()> {
         let events = ProducerEvents::new(self.producers);
         while !interrupt::is_requested() {
             match self.load.step(now_ns(), self.deliveries.outstanding_records(), 1) {
                 Step::Send { due_ns } => {
                     self.generate_next_record(due_ns);
-                    if let Err(code) = self.send_current_record() {
-                        self.recorder.lock().on_failure(&format!("{code:?}"), 1);
-                        events.handle_next_event(STOP_CHECK_INTERVAL);
+                    match self.send_current_record() {
+                        Ok(()) => continue,
+                        Err(code) => self.recorder.lock().on_failure(&format!("{code:?}"), 1),
                     }
                 }
-                Step::AwaitAnswer | Step::AwaitTime(_) => events.handle_next_event(STOP_CHECK_INTERVAL),
-                Step::Done => return,
+                Step::AwaitAnswer | Step::AwaitTime(_) => {}
+                Step::Done => break,
             }
+            self.plan.check_may_wait(self.recorder)?;
+            events.handle_next_event(STOP_CHECK_INTERVAL);
         }
+        Ok(())
     }
 
-    fn run_open_loop(&mut self, window: Window) {
+    fn run_open_loop(&mut self, window: Window) -> Result<()> {
         let is_over = AtomicBool::new(false);
         let producers = self.producers;
         std::thread::scope(|scope| {
@@ -179,44 +182,47 @@ impl SendLoop<'_> {
                     events.handle_next_event(STOP_CHECK_INTERVAL);
                 }
             });
-            self.send_on_schedule(window);
+            let outcome = self.send_on_schedule(window);
             is_over.store(true, Ordering::Release);
-        });
+            outcome
+        })
     }
 
-    fn send_on_schedule(&mut self, window: Window) {
+    fn send_on_schedule(&mut self, window: Window) -> Result<()> {
         sys::wake_on_time();
         while !interrupt::is_requested() {
             let now_ns = now_ns();
             match self.load.step(now_ns, 0, 1) {
-                Step::Send { due_ns } => self.send_due_record(due_ns, window),
+                Step::Send { due_ns } => self.send_due_record(due_ns, window)?,
                 Step::AwaitTime(at_ns) => {
-                    std::thread::sleep(Duration::from_nanos(at_ns - now_ns).min(STOP_CHECK_INTERVAL))
+                    self.plan.check_may_wait(self.recorder)?;
+                    std::thread::sleep(Duration::from_nanos(at_ns - now_ns).min(STOP_CHECK_INTERVAL));
                 }
                 Step::AwaitAnswer => std::thread::yield_now(),
-                Step::Done => return count_unsent_records(&self.load, self.recorder),
+                Step::Done => break,
             }
         }
+        count_unsent_records(&self.load, self.recorder);
+        Ok(())
     }
 
     /// Open loop: sends one record. While librdkafka's queue is full the record waits, but keeps its due time.
-    fn send_due_record(&mut self, due_ns: u64, window: Window) {
+    fn send_due_record(&mut self, due_ns: u64, window: Window) -> Result<()> {
         self.generate_next_record(due_ns);
-        while !interrupt::is_requested() {
-            match self.send_current_record() {
-                Ok(()) => return self.recorder.lock().on_sent(due_ns, now_ns(), 1),
-                Err(RDKafkaErrorCode::QueueFull) if !self.load.is_over(now_ns()) => {
-                    std::thread::sleep(QUEUE_FULL_PAUSE);
-                }
-                Err(RDKafkaErrorCode::QueueFull) => {
-                    if window.contains(due_ns) {
-                        self.recorder.lock().on_unsent(due_ns, now_ns(), 1);
-                    }
-                    return;
-                }
-                Err(code) => return self.recorder.lock().on_failure(&format!("{code:?}"), 1),
-            }
+        let mut outcome = self.send_current_record();
+        while outcome == Err(RDKafkaErrorCode::QueueFull) && !self.load.is_over(now_ns()) {
+            self.plan.check_may_wait(self.recorder)?;
+            std::thread::sleep(QUEUE_FULL_PAUSE);
+            outcome = self.send_current_record();
         }
+        let mut recorder = self.recorder.lock();
+        match outcome {
+            Ok(()) => recorder.on_sent(due_ns, now_ns(), 1),
+            Err(RDKafkaErrorCode::QueueFull) if window.contains(due_ns) => recorder.on_unsent(due_ns, now_ns(), 1),
+            Err(RDKafkaErrorCode::QueueFull) => {}
+            Err(code) => recorder.on_failure(&format!("{code:?}"), 1),
+        }
+        Ok(())
     }
 
     fn generate_next_record(&mut self, due_ns: u64) {
