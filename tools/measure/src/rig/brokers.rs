@@ -109,7 +109,8 @@ impl Brokers {
         outcome.and_then(|outcome| deleted.map(|()| outcome))
     }
 
-    fn delete_topic(&self, name: &str) -> Result<()> {
+    /// Deletes a topic, and waits until its files are gone.
+    pub(crate) fn delete_topic(&self, name: &str) -> Result<()> {
         Topics::at(&self.cluster.brokers[0])?.delete(name)?;
         // The sync waits until the files are gone, so that Kafka's dirty pages are dropped instead of written. The
         // wait also keeps the deletion out of the next side's measurement.

@@ -42,6 +42,7 @@ const COMPRESSED_BACKLOG: Backlog = Backlog {
     ..PLAIN_BACKLOG
 };
 const MANY_PARTITIONS_BACKLOG: Backlog = Backlog { topic: "spread-jobs", partitions: 24, ..PLAIN_BACKLOG };
+const BACKLOGS: [Backlog; 3] = [PLAIN_BACKLOG, COMPRESSED_BACKLOG, MANY_PARTITIONS_BACKLOG];
 
 /// How long the row `held` is measured. This is the default duration of a share group's lock on a record.
 const HOLD_SECONDS: u32 = 30;
@@ -133,7 +134,14 @@ fn fill(rig: &Rig, backlog: Backlog) -> Result<BTreeMap<Side, f64>> {
     let Backlog { topic, partitions, records, batches } = backlog;
     let mut records_per_batch = BTreeMap::new();
     for (side, brokers) in &rig.running.brokers {
-        if Topics::at(&brokers.cluster.brokers[0])?.leaders(topic)?.is_empty() {
+        let exists = |topic| anyhow::Ok(!Topics::at(&brokers.cluster.brokers[0])?.leaders(topic)?.is_empty());
+        if !exists(topic)? {
+            // The backlogs of all rows and sides do not fit on the disk together.
+            for other in BACKLOGS {
+                if exists(other.topic)? {
+                    brokers.delete_topic(other.topic)?;
+                }
+            }
             brokers.create_topic(topic, partitions, &[])?;
             let load = "--message-size 100 --warm-up 0s";
             let figures = brokers.load(&format!("{load} {batches} --topic {topic} --records {records}"))?;
