@@ -8,7 +8,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use harness::PAUSE;
 
 use super::observe_during;
@@ -26,7 +26,8 @@ const FILL_ARGUMENTS: &str = "--message-size 1024 --batch-records 500 --concurre
 /// many seconds for that, even if the side is slow.
 const RETENTION_WAIT_S_MAX: f64 = 10.0;
 /// A load with retention is measured for at least this many seconds. Chronik deletes a segment only after it has saved
-/// the log's state, which a busy log does every 5 s. A shorter turn would contain either no deletions or too many.
+/// the log's state, which a busy log does every 5 s (`SAVE_INTERVAL_MS` in the crate `storage`). A shorter turn would
+/// contain either no deletions or too many.
 const RETENTION_TURN_S_MIN: f64 = 5.0;
 /// The fraction of the free disk space that one run may fill. A run is shortened if it would fill more at the rate of
 /// the warm-up.
@@ -50,8 +51,13 @@ pub(crate) fn measure(rig: &mut Rig, shape: &Shape) -> Result<Turns> {
     let warm = rig.warm(|brokers| on_new_topic(brokers, &|topic| Ok(topic.measure(warm_s)?.0)))?;
     let rate = |side: &Side| warm[side].get(RATE).unwrap_or_default();
     let bytes_per_s = warm.keys().map(rate).fold(0.0, f64::max) * shape.record_bytes as f64;
-    let space = disk::free_bytes(&rig.running.folder)? * FREE_SPACE_FRACTION_MAX / f64::from(row.setup.nodes);
-    let seconds = (space / bytes_per_s / (1.0 + SETTLE_FRACTION)).min(row.seconds.into());
+    let full_after_s = disk::free_bytes(&rig.running.folder)? / f64::from(row.setup.nodes) / bytes_per_s;
+    let seconds = (full_after_s * FREE_SPACE_FRACTION_MAX / (1.0 + SETTLE_FRACTION)).min(row.seconds.into());
+    // A turn with retention cannot be shortened.
+    ensure!(
+        !shape.has_retention || full_after_s > RETENTION_TURN_S_MIN,
+        "this load fills the disk in {full_after_s:.1} s, but retention may delete only every {RETENTION_TURN_S_MIN} s"
+    );
 
     let can_floor_run_it = matches!(shape.client, Client::Raw(_)) && flags.is_empty();
     let sides = Vec::from_iter(row.setup.sides.iter().copied().filter(|side| *side != Side::Floor || can_floor_run_it));
