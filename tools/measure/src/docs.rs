@@ -5,8 +5,9 @@
 
 mod batches;
 mod chart;
+mod origins;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::{Context, Result};
@@ -17,7 +18,7 @@ use project::workspace;
 
 use crate::shapes::{SHAPES, Shape};
 use crate::statistics::Spread;
-use crate::stored::{self, Origin, StoredRow};
+use crate::stored::{self, StoredRow};
 use crate::table::{self, MEASURING, Method, PERFORMANCE, Row, Section};
 use crate::turns::{BATCH, CPU, Figure, MB_PER_S, P50, P99, RATE, SLEEPS, Side, Turns, WRITTEN};
 
@@ -117,15 +118,8 @@ fn section_text(section: &Section, all: &[StoredRow]) -> String {
     if !unmeasured.is_empty() {
         text += &format!("Not measured yet: `{}`.\n", unmeasured.join("`, `"));
     }
-    let mut origins = BTreeMap::<String, Vec<&str>>::new();
-    for (row, stored) in &rows {
-        origins.entry(describe_origin(&stored.origin)).or_default().push(short_name(row));
-    }
-    for (origin, names) in &origins {
-        let which = if origins.len() > 1 { format!(" of `{}`", names.join("`, `")) } else { String::new() };
-        text += &format!("The figures{which} come from {origin}\n");
-    }
-    text + "\n"
+    let origins = Vec::from_iter(rows.iter().map(|(row, stored)| (short_name(row), &stored.origin)));
+    format!("{text}{}\n", origins::describe(&origins))
 }
 
 /// The row's name without its section.
@@ -208,13 +202,6 @@ fn markdown(lines: impl IntoIterator<Item = Line>) -> String {
     let head = join(used.iter().map(|column| lines[0][*column].0).collect());
     let body: String = lines.iter().map(|line| join(used.iter().map(|column| &*line[*column].1).collect())).collect();
     format!("{head}{}|\n{body}\n", "|---".repeat(used.len()))
-}
-
-/// Describes where a result comes from, as the end of a sentence that begins with "The figures come from".
-fn describe_origin(Origin { commit, cpu, cores, memory_gib, kernel, storage, note, .. }: &Origin) -> String {
-    let linux = Vec::from_iter(kernel.split(['.', '-']).take(2)).join(".");
-    let machine = format!("{cores} cores ({cpu}), {memory_gib} GiB of memory, Linux {linux}, and {storage}");
-    format!("commit {commit:.7}.\nBrokers and load share {machine}.\n{note}").trim_end().to_owned()
 }
 
 fn describe_load(shape: &Shape) -> Line {

@@ -1,6 +1,7 @@
 //! The docs show what is stored, and show it fairly.
 
 use super::*;
+use crate::stored::Origin;
 use crate::turns::Turn;
 
 /// The tables of a row in which Chronik and Kafka had these rates in three rounds. A rate of 0 is a failed turn.
@@ -123,6 +124,19 @@ fn the_tail_row_stands_beside_the_floors_p99() {
         "{text}"
     );
     assert!(text.contains("| paced | 1.50 |") && text.contains("not measured yet"), "{text}");
+}
+
+#[test]
+fn each_sentence_about_the_origin_stands_once() {
+    let origin = |commit: &str, note: &str| Origin { commit: commit.into(), note: note.into(), ..Origin::default() };
+    let origins = [origin("1111111", "Kafka was warm."), origin("1111111", ""), origin("2222222", "Kafka was warm.")];
+    let text = origins::describe(&[("a", &origins[0]), ("b", &origins[1]), ("c", &origins[2])]);
+    let lines = Vec::from_iter(text.lines());
+    assert_eq!(lines.len(), 4, "{text}");
+    assert_eq!(lines[0], "For `a`, `b`: The figures come from commit 1111111.");
+    assert_eq!(lines[1], "For `c`: The figures come from commit 2222222.");
+    assert!(lines[2].starts_with("Brokers and load share"), "{text}");
+    assert_eq!(lines[3], "Kafka was warm.");
 }
 
 #[test]
