@@ -103,6 +103,7 @@ fn build_docs() -> Result<()> {
     let clippy = Path::new(doc.get_program()).with_file_name("clippy-driver");
     doc.env("RUSTC_WORKSPACE_WRAPPER", clippy).env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
     doc.args(["--lib", "--bins", "--examples", "--no-deps", "--document-private-items"]);
+    doc.env("RUSTDOC", workspace::root().join(".cargo/rustdoc"));
     run(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
