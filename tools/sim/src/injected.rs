@@ -16,6 +16,18 @@ use crate::check::Checker;
 use crate::client::import::ImportFaults;
 use crate::mix::Aim;
 
+/// Bugs that few seeds find, each with a seed that once did. A search tries that seed first, which only saves time: a
+/// change of the broker may make another seed the lucky one, and `--find-injected` then prints it.
+const LUCKY_SEEDS: [(&str, u64); 7] = [
+    ("check-import-in-handler", 37),
+    ("drop-cut-batch", 13),
+    ("keep-torn-tail", 9),
+    ("lead-from-log-end", 24),
+    ("remove-markers-early", 9),
+    ("replay-what-was-cut", 13),
+    ("trust-restored-directory", 9),
+];
+
 pub(crate) struct Bug {
     pub name: &'static str,
     inject: fn(&mut InjectedFaults),
@@ -29,6 +41,13 @@ impl Bug {
         let mut faults = InjectedFaults::default();
         (self.inject)(&mut faults);
         faults
+    }
+
+    /// The seeds from 1 to `seeds_max`, in the order in which a search for this bug tries them.
+    pub(crate) fn seeds_to_try(&self, seeds_max: u64) -> impl Iterator<Item = u64> {
+        let lucky = LUCKY_SEEDS.iter().find(|(name, seed)| *name == self.name && *seed <= seeds_max);
+        let lucky = lucky.map(|(_, seed)| *seed);
+        lucky.into_iter().chain((1..=seeds_max).filter(move |seed| Some(*seed) != lucky))
     }
 }
 
@@ -83,6 +102,18 @@ mod tests {
             (bug.inject)(&mut all);
         }
         assert_eq!(fields(all, false), [""; 0]);
+    }
+
+    #[test]
+    fn a_lucky_seed_changes_only_the_order_of_a_search() {
+        for (name, lucky) in LUCKY_SEEDS {
+            let bug = named(name).unwrap();
+            let mut seeds = Vec::from_iter(bug.seeds_to_try(200));
+            assert_eq!(seeds[0], lucky);
+            seeds.sort_unstable();
+            assert_eq!(seeds, Vec::from_iter(1..=200));
+            assert!(bug.seeds_to_try(lucky - 1).eq(1..lucky));
+        }
     }
 
     #[test]

@@ -201,7 +201,7 @@ fn find_bug(options: &Options, bug: &'static Bug, seeds_max: u64) -> Result<Stri
             None
         }
     };
-    let Some((seed, breach)) = (1..=seeds_max).find_map(caught) else {
+    let Some((seed, breach)) = bug.seeds_to_try(seeds_max).find_map(caught) else {
         return Err(format!("{} is NOT FOUND by {seeds_max} seeds; try: {}{others}", bug.name, faulty.command(1)));
     };
     let sound = Options { bug: None, ..faulty };
