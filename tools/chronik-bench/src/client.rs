@@ -71,12 +71,12 @@ impl Plan {
     }
 
     /// Fails if the thread that has this recorder must stop waiting for the brokers: the user has interrupted the run,
-    /// or the run counts records and has gone too long without a success. A run with a duration ends by itself.
+    /// or the run counts records and has gone too long without a response. A run with a duration ends by itself.
     pub(crate) fn check_may_wait(&self, recorder: &SharedRecorder) -> Result<()> {
         interrupt::check()?;
         if self.options.records.is_some() {
             let silence = Duration::from_nanos(recorder.lock().silence_ns(now_ns()));
-            ensure!(silence < self.silence_max(), "no broker has acknowledged anything for {} s", silence.as_secs());
+            ensure!(silence < self.silence_max(), "no broker has accepted a request for {} s", silence.as_secs());
         }
         Ok(())
     }

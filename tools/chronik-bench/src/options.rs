@@ -101,7 +101,7 @@ pub(crate) struct Options {
     #[arg(default_value_if("max_p99", clap::builder::ArgPredicate::IsPresent, "10s"))]
     #[serde(rename = "duration_s", serialize_with = "values::seconds")]
     pub duration: Duration,
-    /// Stop after this many measured records instead of after a time. Such a run fails if nothing is acknowledged for
+    /// Stop after this many measured records instead of after a time. Producers then give up if no broker answers for
     /// twice --timeout and 10 s more
     #[arg(long, value_name = "COUNT", help_heading = "What to run")]
     pub records: Option<u64>,

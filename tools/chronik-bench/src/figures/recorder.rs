@@ -13,6 +13,8 @@ use crate::load::Window;
 /// Shortest time between two answers that counts as a pause.
 const PAUSE_NS_MIN: u64 = 10_000_000;
 const PAUSES_MAX: usize = 4096;
+/// The failures that a client reports when it gets no response. All other failures are refusals.
+const FAILURES_WITHOUT_RESPONSE: [&str; 4] = ["ConnectionLost", "MessageTimedOut", "NotAnswered", "QueueFull"];
 
 /// A number of records and the total size of their values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,6 +47,7 @@ pub(crate) struct Recorder {
     /// Number of records that were due during the window but were never sent.
     pub unsent: u64,
     pub last_answer_ns: u64,
+    last_refusal_ns: u64,
     /// The periods in which no successful response arrived.
     pub pauses: Vec<Pause>,
     /// Totals for the records answered since the last progress line.
@@ -69,6 +72,7 @@ impl Recorder {
             errors: BTreeMap::new(),
             unsent: 0,
             last_answer_ns: 0,
+            last_refusal_ns: 0,
             pauses: Vec::new(),
             recent: Counts::default(),
             recent_latency: Latency::coarse(),
@@ -106,7 +110,11 @@ impl Recorder {
     }
 
     pub(crate) fn on_failure(&mut self, code: &str, records: u64) {
-        self.timeline.record_failures(now_ns().saturating_sub(self.window.start_ns) as f64 / 1e9, records);
+        let now_ns = now_ns();
+        if !FAILURES_WITHOUT_RESPONSE.contains(&code) {
+            self.last_refusal_ns = now_ns;
+        }
+        self.timeline.record_failures(now_ns.saturating_sub(self.window.start_ns) as f64 / 1e9, records);
         match self.errors.get_mut(code) {
             Some(count) => *count += records,
             None => {
@@ -136,9 +144,9 @@ impl Recorder {
         }
     }
 
-    /// The time since the last successful response, or since the run's start if there was none.
+    /// The time since a broker last accepted or refused a record, or since the run's start if none has.
     pub(crate) fn silence_ns(&self, now_ns: u64) -> u64 {
-        now_ns.saturating_sub(self.last_answer_ns.max(self.window.start_ns))
+        now_ns.saturating_sub(self.last_answer_ns.max(self.last_refusal_ns).max(self.window.start_ns))
     }
 
     pub(crate) fn failed(&self) -> u64 {
@@ -196,6 +204,16 @@ pub(crate) fn merged(recorders: &[SharedRecorder], window: Window) -> Recorder {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refusal_ends_a_silence_and_a_timeout_does_not() {
+        let mut recorder = Recorder::new(Window { start_ns: 0, from_ns: 0, until_ns: u64::MAX });
+        let before_ns = now_ns();
+        recorder.on_failure("MessageTimedOut", 1);
+        assert_eq!(recorder.silence_ns(before_ns), before_ns);
+        recorder.on_failure("MessageSizeTooLarge", 1);
+        assert_eq!(recorder.silence_ns(before_ns), 0);
+    }
     use crate::figures::Figures;
 
     const SECOND: u64 = 1_000_000_000;

@@ -25,6 +25,8 @@ use crate::{group, interrupt, wait};
 const MISSING_RECORDS_GRACE: Duration = Duration::from_secs(10);
 /// Time that the consumers get to send their first fetches before anything is produced.
 const FIRST_FETCH_WAIT: Duration = Duration::from_millis(500);
+/// How long the consumers may take to stop. It covers the wait for librdkafka's last statistics.
+const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 const ARRIVAL_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The consumers of an end-to-end run, which read the records while the producers send them. Each has a thread.
@@ -138,9 +140,19 @@ impl Receivers {
         Ok(missing)
     }
 
+    /// Stops the consumers, and returns their traffic. A consumer that does not stop in time is left behind, because
+    /// librdkafka waits without a limit when it leaves a group whose coordinator is frozen.
     pub(super) fn stop(&mut self) -> Traffic {
         self.shared.must_stop.store(true, Ordering::Relaxed);
-        self.threads.drain(..).filter_map(|thread| thread.join().ok()).sum()
+        let deadline = Instant::now() + STOP_TIME_MAX;
+        while !self.threads.iter().all(JoinHandle::is_finished) && Instant::now() < deadline {
+            thread::sleep(ARRIVAL_POLL_INTERVAL);
+        }
+        let (stopped, stuck): (Vec<_>, Vec<_>) = self.threads.drain(..).partition(JoinHandle::is_finished);
+        if !stuck.is_empty() {
+            eprintln!("chronik-bench: consumers that did not stop, and whose traffic is not counted: {}", stuck.len());
+        }
+        stopped.into_iter().filter_map(|thread| thread.join().ok()).sum()
     }
 }
 

@@ -193,7 +193,7 @@ fn a_run_that_counts_records_fails_when_the_brokers_stay_away() {
         let window = Window::new(&options, now_ns());
         let outcome = sender.run(Load::new(&options, window, 0), window, &SharedRecorder::new(window));
         let error = outcome.err().expect(arguments).to_string();
-        assert!(error.starts_with("no broker has acknowledged anything for 1"), "{arguments}: {error}");
+        assert!(error.starts_with("no broker has accepted a request for 1"), "{arguments}: {error}");
     };
     let runs = [
         "--client raw",
