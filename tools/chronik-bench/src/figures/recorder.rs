@@ -14,7 +14,8 @@ use crate::load::Window;
 const PAUSE_NS_MIN: u64 = 10_000_000;
 const PAUSES_MAX: usize = 4096;
 /// The failures that a client reports when it gets no response. All other failures are refusals.
-const FAILURES_WITHOUT_RESPONSE: [&str; 4] = ["ConnectionLost", "MessageTimedOut", "NotAnswered", "QueueFull"];
+const FAILURES_WITHOUT_RESPONSE: [&str; 5] =
+    ["ConnectionLost", "MessageTimedOut", "NetworkException", "NotAnswered", "QueueFull"];
 
 /// A number of records and the total size of their values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

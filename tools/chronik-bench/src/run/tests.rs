@@ -199,6 +199,7 @@ fn a_run_that_counts_records_fails_when_the_brokers_stay_away() {
         "--client raw",
         "--client raw --rate 100",
         "--client java-like",
+        "--client java-like --rate 100",
         "--client librdkafka",
         "--client librdkafka --rate 100",
     ];
