@@ -205,16 +205,6 @@ pub(crate) fn merged(recorders: &[SharedRecorder], window: Window) -> Recorder {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_refusal_ends_a_silence_and_a_timeout_does_not() {
-        let mut recorder = Recorder::new(Window { start_ns: 0, from_ns: 0, until_ns: u64::MAX });
-        let before_ns = now_ns();
-        recorder.on_failure("MessageTimedOut", 1);
-        assert_eq!(recorder.silence_ns(before_ns), before_ns);
-        recorder.on_failure("MessageSizeTooLarge", 1);
-        assert_eq!(recorder.silence_ns(before_ns), 0);
-    }
     use crate::figures::Figures;
 
     const SECOND: u64 = 1_000_000_000;
@@ -277,5 +267,15 @@ mod tests {
         assert_eq!(recorder.take_recent(&mut latency), ONE);
         assert_eq!(recorder.take_recent(&mut latency), Counts::default());
         assert_eq!(latency.count(), 1);
+    }
+
+    #[test]
+    fn a_refusal_ends_a_silence_and_a_timeout_does_not() {
+        let mut recorder = Recorder::new(Window { start_ns: 0, from_ns: 0, until_ns: u64::MAX });
+        let before_ns = now_ns();
+        recorder.on_failure("MessageTimedOut", 1);
+        assert_eq!(recorder.silence_ns(before_ns), before_ns);
+        recorder.on_failure("MessageSizeTooLarge", 1);
+        assert_eq!(recorder.silence_ns(before_ns), 0);
     }
 }
