@@ -123,7 +123,7 @@ impl Usage {
 
 /// Reads a process's CPU time from its CPU clock. [`Process::cpu_seconds`] has steps of 10 ms, which are too coarse
 /// for short rounds.
-fn exact_cpu_seconds(process: &Process) -> Result<f64> {
+pub(crate) fn exact_cpu_seconds(process: &Process) -> Result<f64> {
     let pid = process.pid()?.try_into()?;
     let mut clock = 0;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };

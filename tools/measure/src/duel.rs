@@ -84,9 +84,9 @@ pub(crate) struct Options {
     /// Also counts system calls, wake-ups and messages between cores. Needs perf, which adds to the CPU time.
     #[arg(long)]
     counts: bool,
-    /// Fails unless these hold: 'bulk:cpu<=0.8,rate>=0.97,written<=1.2'. `cpu`, `rate`, `sleeps`, `p50` and `p99` are
-    /// NEW over OLD, and `written` is NEW's own figure. A bound without a load applies to each load, and `mean:` to their
-    /// mean.
+    /// Fails unless these hold: 'bulk:cpu<=0.8,rate>=0.97,written<=1.2'. `cpu`, `leader-cpu`, `rate`, `sleeps`, `p50`
+    /// and `p99` are NEW over OLD, and `written` is NEW's own figure. A bound without a load applies to each load, and
+    /// `mean:` to their geometric mean.
     #[arg(long = "bound", value_name = "BOUND,..", value_delimiter = ',')]
     bounds: Vec<Bound>,
 }
@@ -170,7 +170,7 @@ fn measure<const N: usize>(
     }
     let mut outcomes = std::array::from_fn(|_| Outcome::default());
     for (index, (work, counting)) in work_since(&mut sides, &before)?.into_iter().zip(counting).enumerate() {
-        if rate.is_some_and(|rate| (work.records / work.seconds / rate as f64 - 1.0).abs() > RATE_ERROR_MAX) {
+        if rate.is_some_and(|rate| (work.records() / work.seconds / rate as f64 - 1.0).abs() > RATE_ERROR_MAX) {
             eprintln!(
                 "{}: a side did not keep the fixed rate, so this round measures an overloaded machine",
                 shape.name
@@ -244,7 +244,7 @@ fn alternate_until_written(sides: &mut [LoadedCluster], seconds: f64, records: f
     let before = totals(sides)?;
     loop {
         alternate(sides, seconds, || Ok(true))?;
-        if work_since(sides, &before)?.iter().all(|work| work.records >= records) {
+        if work_since(sides, &before)?.iter().all(|work| work.records() >= records) {
             return Ok(());
         }
     }

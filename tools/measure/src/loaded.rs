@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use harness::broker::Broker;
 use harness::cluster::{Cluster, ports};
 use harness::process::Process;
 use harness::secrets::Secrets;
@@ -16,13 +17,14 @@ use project::build::BENCH;
 use project::command::command;
 use project::workspace;
 
-use crate::clusters::{self, Build, SHORT_DELAYS, Usage};
+use crate::clusters::{self, Build, SHORT_DELAYS, Usage, exact_cpu_seconds};
 use crate::interrupt;
 use crate::shapes::Shape;
 
 /// The first port of each of the two clusters that a duel compares.
 pub(crate) const PORTS: [u16; 2] = [27_692, 27_792];
 const PRODUCED: &str = "chronik_produce_records_total";
+const FETCHED: &str = "chronik_fetch_records_total";
 const CONSUMER: &str = "--mode end-to-end";
 
 /// The options for the brokers and the connection, which can be combined with every load.
@@ -46,20 +48,36 @@ pub(crate) struct Setup {
 pub(crate) struct LoadTotals {
     /// The time for which the client has run.
     pub seconds: f64,
-    pub records: f64,
+    pub brokers: Vec<BrokerTotals>,
     pub fetched: f64,
     pub usage: Usage,
-    /// The client's p50 and p99 latency in each second. The list is empty unless the load has a fixed rate: the other
-    /// clients are paused between their turns, and their latencies would include those pauses.
+    /// The client's p50 and p99 latency in each second, until a consumer has the record if the load has one. They
+    /// include the client's pauses.
     pub latencies_ms: Vec<(f64, f64)>,
 }
 
+/// One broker's part of the [`LoadTotals`].
+#[derive(Clone, Copy)]
+pub(crate) struct BrokerTotals {
+    /// The records that the broker has taken from producers.
+    pub records: f64,
+    pub cpu_seconds: f64,
+}
+
 impl LoadTotals {
+    pub(crate) fn records(&self) -> f64 {
+        self.brokers.iter().map(|broker| broker.records).sum()
+    }
+
     pub(crate) fn since(self, before: &Self) -> Result<Self> {
-        ensure!(self.records > before.records, "the brokers have stopped taking records");
+        ensure!(self.records() > before.records(), "the brokers have stopped taking records");
+        let brokers = self.brokers.iter().zip(&before.brokers).map(|(now, before)| BrokerTotals {
+            records: now.records - before.records,
+            cpu_seconds: now.cpu_seconds - before.cpu_seconds,
+        });
         Ok(Self {
             seconds: self.seconds - before.seconds,
-            records: self.records - before.records,
+            brokers: brokers.collect(),
             fetched: self.fetched - before.fetched,
             usage: self.usage.since(&before.usage),
             latencies_ms: self.latencies_ms.into_iter().skip(before.latencies_ms.len()).collect(),
@@ -140,13 +158,17 @@ impl LoadedCluster {
         let log = self.client.log();
         let is_well = self.client.is_running() && !log.contains("FAILED");
         ensure!(is_well, "the load has failed:\n{}\n{}", self.client.log_tail(), self.cluster.brokers[0].log_tail());
-        let metric = |series| self.cluster.metric(series).with_context(|| format!("a broker reports no {series}"));
+        let missing = |series| format!("a broker reports no {series}");
+        let of_broker = |broker: &Broker| {
+            let records = broker.metric(PRODUCED).with_context(|| missing(PRODUCED))?;
+            Ok(BrokerTotals { records, cpu_seconds: exact_cpu_seconds(broker)? })
+        };
         Ok(LoadTotals {
             seconds: self.running_since.map_or(self.in_turns, |start| start.elapsed()).as_secs_f64(),
             usage: Usage::so_far(&self.cluster)?,
-            records: metric(PRODUCED)?,
-            fetched: metric("chronik_fetch_records_total")?,
-            latencies_ms: log.lines().filter_map(latencies_ms).filter(|_| self.running_since.is_some()).collect(),
+            brokers: self.cluster.brokers.iter().map(of_broker).collect::<Result<_>>()?,
+            fetched: self.cluster.metric(FETCHED).with_context(|| missing(FETCHED))?,
+            latencies_ms: log.lines().filter_map(latencies_ms).collect(),
         })
     }
 }

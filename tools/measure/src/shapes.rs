@@ -12,7 +12,7 @@ pub(crate) enum Client {
     Bench(&'static str),
     /// chronik-bench's raw client with a full window, or at a fixed rate on one connection. The floor imitates it.
     Raw(Window),
-    /// chronik-bench's built-in workload that has the load's name. Its file is in `benches/`.
+    /// The workload in `benches/` that has the load's name. chronik-bench gets the file, so an older build can run it too.
     Workload,
 }
 
@@ -53,6 +53,7 @@ pub(crate) struct Shape {
 
 /// The client's queue is long enough to fill every batch, and short enough to drain soon after a turn.
 const FIVE_BATCHES: Client = Client::Bench("--in-flight 5 --batch-bytes 16384 --linger-ms 1 --concurrency 10000");
+const ONE_IN_FLIGHT: &str = "--concurrency 1";
 
 /// The names of the loads that imitate ordinary applications. They have fixed rates, keys or compression, and consumer
 /// groups.
@@ -112,7 +113,7 @@ pub(crate) static SHAPES: &[Shape] = &[
     },
     Shape {
         name: "one-record", about: "librdkafka: one record in flight",
-        client: Client::Bench("--concurrency 1"),
+        client: Client::Bench(ONE_IN_FLIGHT),
         record_bytes: 256, partitions: 1, rates: None, has_retention: false,
     },
     Shape {
@@ -145,6 +146,12 @@ pub(crate) static SHAPES: &[Shape] = &[
         client: Client::Bench("--client raw --batch-records 250"),
         record_bytes: 1000, partitions: 4, rates: Some([30_000, 30_000]), has_retention: false,
     },
+    // At the highest rate, the consumer of a single partition would fall behind, and read from the disk.
+    Shape {
+        name: "one-partition", about: "librdkafka: batches of about 300 records to one leader, and a consumer",
+        client: Client::Bench("--mode end-to-end --linger-ms 5"),
+        record_bytes: 1024, partitions: 1, rates: Some([60_000, 60_000]), has_retention: false,
+    },
     Shape {
         name: "tail-100", about: "librdkafka, idempotent, linger 1 ms; latency until a consumer has the record",
         client: Client::Bench("--mode end-to-end --idempotence --linger-ms 1"),
@@ -160,6 +167,8 @@ pub(crate) static SHAPES: &[Shape] = &[
     workload("logs-zstd", "4 producers with zstd, and a group", 1000, 24, 15_000),
     FAN_OUT,
     workload("fleet", "200 producers with keys, and a group", 300, 24, 1_000),
+    workload("firehose", "4 producers without keys, and a group", 1000, 48, 30_000),
+    workload("keyed-firehose", "2 producers with keys, and a group", 1000, 24, 24_000),
     Shape {
         name: "keyed-librdkafka", about: "keyed with librdkafka, whose consumers have no fetch sessions",
         client: Client::Bench("--workload keyed --client librdkafka"), ..KEYED
@@ -221,7 +230,7 @@ impl Shape {
         let own = match self.client {
             Client::Bench(own) => own.to_owned(),
             Client::Raw(window) => window.arguments(),
-            Client::Workload => format!("--workload {}", self.name),
+            Client::Workload => format!("--workload benches/{}.toml", self.name),
         };
         let rate = self.rate(nodes).map_or_else(String::new, |rate| format!(" --rate {rate}"));
         format!("--message-size {} --partitions {} {own}{rate}", self.record_bytes, self.partitions)
@@ -230,6 +239,11 @@ impl Shape {
     /// Whether the client forms its batches while it runs. The raw client encodes batches of a fixed size in advance.
     pub(crate) fn has_real_producer(&self) -> bool {
         !self.arguments(1).contains("--client raw")
+    }
+
+    /// Whether the producer waits for each record's acknowledgement before it sends the next record.
+    pub(crate) fn waits_for_each_record(&self) -> bool {
+        matches!(self.client, Client::Bench(ONE_IN_FLIGHT))
     }
 
     pub(crate) fn topic_configs(&self) -> &'static [(&'static str, &'static str)] {
@@ -253,7 +267,8 @@ mod tests {
 
     #[test]
     fn a_workload_has_the_numbers_of_its_file() {
-        for shape @ Shape { name, record_bytes, partitions, .. } in EVERYDAY.split(',').map(Shape::named) {
+        let workloads = SHAPES.iter().filter(|shape| matches!(shape.client, Client::Workload));
+        for shape @ Shape { name, record_bytes, partitions, .. } in workloads {
             let file = project::workspace::read(format!("benches/{name}.toml")).unwrap().replace('_', "");
             let lines =
                 format!("message-size = {record_bytes}\npartitions = {partitions}\nrate = {}", shape.rate(1).unwrap());

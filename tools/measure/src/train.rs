@@ -63,7 +63,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 fn train(options: &Options, shape: &Shape, setup: Setup, folder: &Path) -> Result<()> {
     let mut loaded = LoadedCluster::start(&options.server, shape, "", setup, folder, PORTS[0])?;
     let mut work = loaded.work()?;
-    while work.records * (shape.record_bytes as f64) < BYTES_MAX
+    while work.records() * (shape.record_bytes as f64) < BYTES_MAX
         && (shape.has_retention || work.seconds < options.seconds)
     {
         loaded.turn(STEP)?;

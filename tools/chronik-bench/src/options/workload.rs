@@ -28,6 +28,8 @@ pub(super) const BUILT_IN: &[(&str, &str)] = from_benches![
     "logs-zstd",
     "fan-out",
     "fleet",
+    "firehose",
+    "keyed-firehose",
     "latency",
     "max-rate",
     "throughput",

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use anyhow::{Context, Result, bail};
 
-use super::table::{CPU, P50, P99, RATE, SLEEPS, Table, WRITTEN};
+use super::table::{CPU, LEADER_CPU, P50, P99, RATE, SLEEPS, Table, WRITTEN};
 
 #[derive(Clone)]
 pub(super) struct Bound {
@@ -41,12 +41,13 @@ impl FromStr for Bound {
         let allowed = if rule.contains("<=") { 0.0..=limit.parse()? } else { limit.parse()?..=f64::MAX };
         let figure = match name {
             "cpu" => CPU,
+            "leader-cpu" => LEADER_CPU,
             "rate" => RATE,
             "sleeps" => SLEEPS,
             "p50" => P50,
             "p99" => P99,
             "written" => WRITTEN,
-            _ => bail!("the figures are cpu, rate, sleeps, p50, p99 and written"),
+            _ => bail!("the figures are cpu, leader-cpu, rate, sleeps, p50, p99 and written"),
         };
         Ok(Self { text: text.to_owned(), load, figure, allowed })
     }
