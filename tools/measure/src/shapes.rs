@@ -148,8 +148,8 @@ pub(crate) static SHAPES: &[Shape] = &[
     },
     // At the highest rate, the consumer of a single partition would fall behind, and read from the disk.
     Shape {
-        name: "one-partition", about: "librdkafka: batches of about 300 records to one leader, and a consumer",
-        client: Client::Bench("--mode end-to-end --linger-ms 5"),
+        name: "one-partition", about: "Java-like client: batches of about 300 records to one leader, and a consumer",
+        client: Client::Bench("--mode end-to-end --client java-like --linger-ms 5 --batch-bytes 512KiB"),
         record_bytes: 1024, partitions: 1, rates: Some([60_000, 60_000]), has_retention: false,
     },
     Shape {
