@@ -35,11 +35,22 @@ pub fn start(
     nodes: u16,
     settings: &[&str],
 ) -> Result<Cluster> {
+    start_each(java, home, first, nodes, |_| settings.iter().map(ToString::to_string).collect())
+}
+
+/// As [`start`], with the settings for each node id.
+pub fn start_each(
+    java: impl Fn(&[&str]) -> Result<Command> + Copy,
+    home: &Path,
+    first: u16,
+    nodes: u16,
+    settings: impl Fn(i32) -> Vec<String>,
+) -> Result<Cluster> {
     let id = storage_tool(java, &["random-uuid"])?;
     let broker = |(node, port)| {
         let file = home.join(format!("server-{node}.properties"));
         let data = home.join(format!("data-{node}"));
-        let text = properties(&data, node, port, first, nodes) + &settings.join("\n");
+        let text = properties(&data, node, port, first, nodes) + &settings(node).join("\n");
         fs::write(&file, text).with_context(|| file.display().to_string())?;
         storage_tool(java, &["format", &format!("--cluster-id={}", id.trim()), "-c", &file.display().to_string()])?;
         let mut server = java(&SERVER_FLAGS)?;

@@ -29,10 +29,12 @@ const END: &str = "<!-- end -->\n";
 const OWN_COLUMNS: [Figure; 8] = [MB_PER_S, RATE, P50, P99, CPU, WRITTEN, SLEEPS, BATCH];
 /// The columns of the table of ratios. Each has its heading, the side that Chronik's figure is divided by, the figure,
 /// and the rule for a loss.
-const RATIO_COLUMNS: [(&str, Side, Figure, Loss); 10] = [
+const RATIO_COLUMNS: [(&str, Side, Figure, Loss); 12] = [
     ("rate over Kafka", Side::Kafka, MB_PER_S, Loss::BelowOne),
+    ("rate over Kafka in long turns", Side::KafkaLong, MB_PER_S, Loss::BelowOne),
     ("rate over flushing Kafka", Side::KafkaFlush, MB_PER_S, Loss::BelowOne),
     ("p99 over Kafka", Side::Kafka, P99, Loss::AboveOne),
+    ("p99 over Kafka in long turns", Side::KafkaLong, P99, Loss::AboveOne),
     ("CPU over Kafka", Side::Kafka, CPU, Loss::AboveOne),
     ("bytes written over Kafka", Side::Kafka, WRITTEN, Loss::AboveOne),
     ("batch over Kafka", Side::Kafka, BATCH, Loss::Never),
@@ -100,19 +102,19 @@ fn page(path: &str, all: &[StoredRow]) -> String {
     sections.iter().filter(|section| section.page == Some(path)).map(|section| section_text(section, all)).collect()
 }
 
-/// A section's heading and tables, the command that measures it, and where its figures come from.
+/// A section's heading and tables, the command that measures it, and where its figures come from. The text
+/// is empty if no row of the section has a stored result.
 fn section_text(section: &Section, all: &[StoredRow]) -> String {
+    let rows = measured(section, all);
+    if rows.is_empty() {
+        return String::new();
+    }
     let mut text = format!("### {}\n\n", section.title);
     if !section.introduction.is_empty() {
         text += &format!("{}\n\n", section.introduction);
     }
-    let command = format!("`cargo xtask measure {}`", section.name);
-    let rows = measured(section, all);
-    if rows.is_empty() {
-        return format!("{text}This section is not measured yet. {command} measures it.\n\n");
-    }
     text += &tables(&Vec::from_iter(rows.iter().map(|(row, stored)| (*row, &stored.turns))));
-    text += &format!("{command} measures these rows.\n");
+    text += &format!("`cargo xtask measure {}` measures these rows.\n", section.name);
     let is_unmeasured = |row: &&Row| all.iter().all(|stored| stored.row != row.name);
     let unmeasured = Vec::from_iter(section.rows.iter().filter(is_unmeasured).map(short_name));
     if !unmeasured.is_empty() {
@@ -134,9 +136,12 @@ pub(crate) fn tables(rows: &[(&Row, &Turns)]) -> String {
     let mut ratios = Vec::new();
     let mut others = Vec::new();
     let mut remarks = Vec::new();
-    for (row, turns) in rows {
+    for (row, shards, turns) in rows.iter().flat_map(|(row, turns)| by_shards(row, turns)) {
+        let turns = &turns;
+        let with_shards = shards.map(|shards| format!(" with {}", count_of_shards(shards))).unwrap_or_default();
         for side in [Side::Kafka, Side::KafkaFlush] {
-            remarks.extend(BatchRemark::of(row, turns, side).map(|remark| (short_name(row).to_owned(), remark)));
+            let subject = format!("`{}`{with_shards}", short_name(row));
+            remarks.extend(BatchRemark::of(row, turns, side).map(|remark| (subject, remark)));
         }
         let name = match turns.failed_count() {
             0 => short_name(row).to_owned(),
@@ -146,11 +151,12 @@ pub(crate) fn tables(rows: &[(&Row, &Turns)]) -> String {
             others.extend(figure_lines(name, row, turns));
             continue;
         };
+        let label = [("load", name), ("shards", shards.map(|shards| shards.to_string()).unwrap_or_default())];
         let medians = OWN_COLUMNS
             .map(|figure| (figure.heading, turns.median(Side::Chronik, figure).map(number).unwrap_or_default()));
         // The floor reports latencies only for a load with a fixed rate.
         let floor_p99 = turns.median(Side::Floor, P99).map(number).unwrap_or_default();
-        own.push([&[("load", name.clone())][..], &medians, &[("the floor's p99, ms", floor_p99)]].concat());
+        own.push([&label[..], &medians, &[("the floor's p99, ms", floor_p99)]].concat());
         let cells = RATIO_COLUMNS.map(|(heading, side, figure, loss)| {
             let ratio = turns.ratio(side, figure).filter(|_| figure.key != MB_PER_S.key || shape.rates.is_none());
             let is_loss = |ratio: Spread| match loss {
@@ -161,9 +167,23 @@ pub(crate) fn tables(rows: &[(&Row, &Turns)]) -> String {
             let sign = if figure.key == BATCH.key { String::new() } else { batches::sign(row, turns, side) };
             (heading, ratio.map(|ratio| bold_if(is_loss(ratio), spread(ratio)) + &sign).unwrap_or_default())
         });
-        ratios.push([&[("load", name)][..], &cells].concat());
+        if cells.iter().any(|(_, text)| !text.is_empty()) {
+            ratios.push([&label[..], &cells].concat());
+        }
     }
     [own, ratios, others].map(markdown).concat() + &batches::footnotes(remarks)
+}
+
+/// Splits a result into one for each Chronik that took part. If there were several, each comes with its shards.
+fn by_shards<'a>(row: &'a Row, turns: &Turns) -> impl Iterator<Item = (&'a Row, Option<u32>, Turns)> {
+    let shards = move |side| turns.0.contains_key(&Side::Chronik15).then(|| row.setup.shards_of(side));
+    [Side::Chronik, Side::Chronik15]
+        .into_iter()
+        .filter_map(move |side| Some((row, shards(side), turns.seen_from(side)?)))
+}
+
+fn count_of_shards(shards: u32) -> String {
+    format!("{shards} {}", if shards == 1 { "shard" } else { "shards" })
 }
 
 /// Returns a table line for each figure of a row. Only the first line has the row's name and description.
@@ -225,7 +245,7 @@ fn number(value: f64) -> String {
         return "0".to_owned();
     }
     let magnitude = value.log10().floor() as i32;
-    if magnitude < 3 {
+    if value.round() < 1000.0 {
         let decimals = if magnitude < 0 { 1 - magnitude } else { 2 - magnitude };
         return format!("{value:.*}", decimals as usize);
     }

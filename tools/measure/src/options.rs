@@ -56,7 +56,7 @@ pub(crate) struct RowChanges {
     /// Brokers of each side. With three, each partition has three replicas, and two must be in sync.
     #[arg(long, value_parser = crate::clusters::nodes_parser())]
     nodes: Option<u16>,
-    /// Shards of each broker of Chronik.
+    /// Shards of each broker of Chronik, except for the side chronik-15.
     #[arg(long, value_parser = value_parser!(u32).range(1..=1024))]
     shards: Option<u32>,
     /// The file system to make for all sides.
@@ -99,7 +99,7 @@ impl RowChanges {
         setup.nodes = self.nodes.unwrap_or(setup.nodes);
         setup.shards = self.shards.unwrap_or(setup.shards);
         setup.disk = self.disk.or(setup.disk).filter(|_| !self.no_mount);
-        ensure!(setup.nodes == 1 || setup.protocol.is_none(), "{name} runs only on one broker");
+        ensure!(setup.nodes == 1 || setup.protocol.is_none_or(|it| it == "SSL"), "{name} runs only on one broker");
         row.rounds = self.rounds.unwrap_or(row.rounds);
         row.seconds = self.seconds.unwrap_or(row.seconds);
         Ok(())

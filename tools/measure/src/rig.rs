@@ -5,6 +5,7 @@
 //!   recorded without figures, and the rounds go on.
 
 mod brokers;
+mod secure;
 mod warm;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ pub(crate) struct RunningSides {
 }
 
 impl RunningSides {
+    /// Starts a cluster for each side of `setup`, which comes from [`Setup::of_brokers`].
     pub(crate) fn start(setup: &Setup, options: &Options) -> Result<Self> {
         let folder = disk::folder("measure")?;
         let _mounted = setup.disk.map(|disk| disk.mount(&folder, options.gib)).transpose()?;
@@ -49,11 +51,9 @@ impl RunningSides {
             load_cores.unset(first);
             sched_setaffinity(None, &broker_cores)?;
         }
-        for side in setup.sides.iter().copied().map(served_by) {
-            if side != Side::Floor && !running.brokers.contains_key(&side) {
-                let brokers = Brokers::start(side, setup, &options.changes.settings, &running.folder);
-                running.brokers.insert(side, brokers.with_context(|| format!("the brokers of {}", side.name()))?);
-            }
+        for &side in &setup.sides {
+            let brokers = Brokers::start(side, setup, &options.changes.settings, &running.folder);
+            running.brokers.insert(side, brokers.with_context(|| format!("the brokers of {}", side.name()))?);
         }
         sched_setaffinity(None, &load_cores)?;
         Ok(running)
@@ -61,7 +61,7 @@ impl RunningSides {
 
     /// Returns the brokers that serve `side`, and notes in them that this side now has the load.
     pub(crate) fn brokers_of(&mut self, side: Side) -> Result<&mut Brokers> {
-        let brokers = self.brokers.get_mut(&served_by(side)).context("this side has no brokers")?;
+        let brokers = self.brokers.get_mut(&side.served_by()).context("this side has no brokers")?;
         brokers.side = side;
         Ok(brokers)
     }
@@ -71,12 +71,6 @@ impl Drop for RunningSides {
     fn drop(&mut self) {
         let _restored = sched_setaffinity(None, &self.cores);
     }
-}
-
-/// The side whose brokers `side` uses. The flushing Kafka uses the brokers of the ordinary Kafka, because the two
-/// differ only in the topic config `flush.messages`.
-fn served_by(side: Side) -> Side {
-    if side == Side::KafkaFlush { Side::Kafka } else { side }
 }
 
 /// All that the function of a row needs: the row, the user's options, and the running brokers.

@@ -47,11 +47,12 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Measures and prints one row, and stores its result if there is an `origin`.
 ///
-/// The `running` brokers of the previous row are reused if both rows have the same setup, because a new Kafka needs
+/// The `running` brokers of the previous row are reused if both rows need the same brokers, because a new Kafka needs
 /// minutes to warm up.
 fn measure(row: &Row, options: &Options, running: &mut Option<RunningSides>, origin: Option<&Origin>) -> Result<()> {
-    let reusable = running.take().filter(|running| running.setup == row.setup);
-    let running = running.insert(reusable.map_or_else(|| RunningSides::start(&row.setup, options), Ok)?);
+    let setup = row.setup.of_brokers();
+    let reusable = running.take().filter(|running| running.setup == setup);
+    let running = running.insert(reusable.map_or_else(|| RunningSides::start(&setup, options), Ok)?);
     let mut rig = Rig { row, changes: &options.changes, running, warm_up_note: String::new() };
     let turns = match row.method {
         Method::Load(shape) => rows::load::measure(&mut rig, shape)?,

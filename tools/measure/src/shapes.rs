@@ -58,6 +58,8 @@ const ONE_IN_FLIGHT: &str = "--concurrency 1";
 /// The names of the loads that imitate ordinary applications. They have fixed rates, keys or compression, and consumer
 /// groups.
 pub(crate) const EVERYDAY: &str = "keyed,logs-lz4,logs-zstd,fan-out,fleet";
+/// The names of two such loads with high rates.
+pub(crate) const FIREHOSES: &str = "firehose,keyed-firehose";
 
 #[rustfmt::skip]
 pub(crate) static SHAPES: &[Shape] = &[
@@ -105,6 +107,11 @@ pub(crate) static SHAPES: &[Shape] = &[
         name: "consumed", about: "librdkafka, linger 5 ms: 4,000 records outstanding; latency until a consumer has the record",
         client: Client::Bench("--mode end-to-end --concurrency 4000 --linger-ms 5"),
         record_bytes: 1024, partitions: 8, rates: None, has_retention: false,
+    },
+    Shape {
+        name: "bulk-consumed", about: "Java-like client: 4,000 records outstanding in batches of up to 256 KiB, and a consumer",
+        client: Client::Bench("--mode end-to-end --client java-like --concurrency 4000 --linger-ms 5 --partitioner sticky --batch-bytes 256KiB"),
+        record_bytes: 1024, partitions: 6, rates: None, has_retention: false,
     },
     Shape {
         name: "unbatched", about: "librdkafka without linger: 128 records outstanding",

@@ -65,15 +65,28 @@ pub(crate) struct Setup {
     /// The file system to make for the brokers' data. With `None`, the data lies in cargo's build folder.
     pub disk: Option<Disk>,
     pub nodes: u16,
+    /// The shards of each broker, unless its side has a number of its own.
     pub shards: u32,
     /// Broker settings in the form `name=value`. Every side gets them, except the baseline.
     pub settings: &'static [&'static str],
-    /// The security protocol of a second listener, which the load uses.
+    /// The security protocol of a second listener, which the load uses. With TLS, the replication uses TLS too.
     pub protocol: Option<&'static str>,
     /// Whether the brokers run on the first core, and the load on the others.
     pub is_on_one_core: bool,
     /// Whether the side Chronik runs without io_uring, while the baseline must have it.
     pub is_without_io_uring: bool,
+}
+
+impl Setup {
+    pub(crate) fn shards_of(&self, side: Side) -> u32 {
+        if side == Side::Chronik15 { 15 } else { self.shards }
+    }
+
+    /// This setup with only the sides that have brokers of their own. Rows for which it is equal can share brokers.
+    pub(crate) fn of_brokers(&self) -> Self {
+        let sides = self.sides.iter().map(|side| side.served_by()).filter(|side| *side != Side::Floor).collect();
+        Self { sides, ..self.clone() }
+    }
 }
 
 /// An upper limit for the median of one of Chronik's figures. A row that exceeds the limit fails the command.
@@ -117,5 +130,11 @@ mod tests {
         let count = |name: &str| select(&[name.to_owned()]).ok().map(|rows| rows.len());
         assert!(sections().iter().flat_map(|section| &section.rows).all(|row| count(&row.name) == Some(1)));
         assert_eq!(["everyday", "every", "fast/", "bulk"].map(count), [Some(5), None, None, None]);
+    }
+
+    #[test]
+    fn one_cluster_of_kafka_serves_all_rows_of_three_brokers_without_tls() {
+        let rows = select(&["three-everyday", "three", "three-tls"].map(str::to_owned)).unwrap();
+        assert_eq!(rows.chunk_by(|row, next| row.setup.of_brokers() == next.setup.of_brokers()).count(), 2);
     }
 }

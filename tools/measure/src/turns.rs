@@ -56,8 +56,14 @@ pub(crate) enum Side {
     Chronik,
     /// Apache Kafka, which acknowledges without a flush.
     Kafka,
+    /// This broker with 15 shards, as on a machine with 16 cores.
+    #[value(name = "chronik-15")]
+    #[serde(rename = "chronik-15")]
+    Chronik15,
     /// Apache Kafka with `flush.messages=1`.
     KafkaFlush,
+    /// Apache Kafka in turns that are three times as long. Its figures are those of `kafka` if that side has settled.
+    KafkaLong,
     /// A program that only receives, checksums, writes and answers. It takes the loads of the raw client.
     Floor,
     /// This broker without the row's feature, and without --set.
@@ -67,6 +73,16 @@ pub(crate) enum Side {
 impl Side {
     pub(crate) fn name(self) -> String {
         self.to_possible_value().expect("no side is hidden").get_name().to_owned()
+    }
+
+    /// The side whose brokers this side uses. All Kafkas share theirs, because they differ only in topics and turns.
+    pub(crate) fn served_by(self) -> Side {
+        if matches!(self, Side::KafkaFlush | Side::KafkaLong) { Side::Kafka } else { self }
+    }
+
+    /// The side that differs from this one at most in the length of its turns, and so has the same warm-up.
+    pub(crate) fn in_usual_turns(self) -> Side {
+        if self == Side::KafkaLong { Side::Kafka } else { self }
     }
 }
 
@@ -127,6 +143,14 @@ impl Turns {
         let rounds = self.0.get(&Side::Chronik)?.iter().zip(self.0.get(&other)?);
         let ratios = rounds.filter_map(|(ours, theirs)| Some(ours.get(figure)? / theirs.get(figure)?));
         Spread::of(ratios.filter(|ratio| ratio.is_finite()).collect())
+    }
+
+    /// Returns the result as if `own` had been the only Chronik: its turns are those of the side Chronik.
+    pub(crate) fn seen_from(&self, own: Side) -> Option<Turns> {
+        let mut sides = self.0.clone();
+        sides.remove(&Side::Chronik15);
+        sides.insert(Side::Chronik, self.0.get(&own)?.clone());
+        Some(Turns(sides))
     }
 
     pub(crate) fn failed_count(&self) -> usize {

@@ -45,17 +45,18 @@ pub(super) fn sign(row: &Row, turns: &Turns, other_side: Side) -> String {
     BatchRemark::of(row, turns, other_side).map(|remark| format!(" {}", remark.sign())).unwrap_or_default()
 }
 
-/// The footnotes that explain the signs, as Markdown paragraphs. Each remark comes with the name of its row.
+/// The footnotes that explain the signs, as Markdown paragraphs. Each remark comes with the Markdown that names
+/// its row.
 pub(super) fn footnotes(remarks: impl IntoIterator<Item = (String, BatchRemark)>) -> String {
     let mut text = String::new();
     let mut not_compared = Vec::new();
     for (name, remark) in remarks {
         match remark {
-            BatchRemark::NotCompared => not_compared.push(format!("`{name}`")),
+            BatchRemark::NotCompared => not_compared.push(name),
             BatchRemark::Different { other_side, chronik_records, other_records } => {
                 let other = if other_side == Side::KafkaFlush { "flushing Kafka" } else { "Kafka" };
                 text += &format!(
-                    "{} In `{name}`, the client sent the brokers different batches: {} records in a batch to \
+                    "{} In {name}, the client sent the brokers different batches: {} records in a batch to \
                      Chronik, and {} to {other}.\n\n",
                     remark.sign(),
                     number(chronik_records),

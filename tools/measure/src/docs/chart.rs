@@ -1,4 +1,4 @@
-//! Draws the README's chart: one Chronik broker beside one Kafka broker, as pairs of bars in an SVG file.
+//! Draws the README's chart: Chronik beside Kafka, as pairs of bars in an SVG file.
 //!
 //! Invariants: the picture depends only on the stored results. Every bar starts at zero. A win of Kafka is drawn in the
 //!   same way as a win of Chronik.
@@ -8,22 +8,41 @@
 //!   the page around it has the other theme.
 
 use super::batches::{self, BatchRemark};
-use super::{measured, number, short_name};
+use super::{count_of_shards, measured, number, short_name};
 use crate::stored::{Origin, StoredRow};
 use crate::table::{Method, Row, Section};
-use crate::turns::{CPU, Figure, MB_PER_S, P99, Side, WRITTEN};
+use crate::turns::{CPU, Figure, MB_PER_S, P99, Side, Turns, WRITTEN};
 
 /// The path of the chart in the repository.
 pub(crate) const CHART: &str = "docs/speed.svg";
 
-/// The sections that the chart shows, each with the words for its storage.
-const SECTIONS: [(&str, &str); 3] = [("fast", "Fast device"), ("slow", "Slow disk"), ("librdkafka-15", "Fast device")];
+/// Lines of the chart that have the same brokers and the same storage, under a common heading.
+struct Group {
+    storage: &'static str,
+    /// The Chronik whose bars are drawn.
+    side: Side,
+    rows: &'static [&'static str],
+}
+
+/// Clusters come first, because that is how brokers are run.
+#[rustfmt::skip]
+const GROUPS: [Group; 5] = [
+    Group { storage: "fast device", side: Side::Chronik15, rows: &[
+        "three/bulk", "three/many-producers", "three/one-record", "three-everyday/keyed", "three-everyday/keyed-firehose",
+    ] },
+    Group { storage: "fast device", side: Side::Chronik, rows: &["three/bulk", "three/many-producers", "three-everyday/keyed"] },
+    Group { storage: "fast device", side: Side::Chronik, rows: &["fast/bulk", "fast/many-producers", "fast/one-record"] },
+    Group { storage: "slow disk", side: Side::Chronik, rows: &["slow/bulk", "slow/many-producers", "slow/one-record"] },
+    Group { storage: "fast device", side: Side::Chronik, rows: &["librdkafka-15/keyed-librdkafka", "librdkafka-15/fan-out-librdkafka"] },
+];
 /// The loads that the chart shows: the largest requests, the smallest ones, and ordinary ones. Each load has a label of
 /// two lines, for a reader who has seen no other page.
-const LOADS: [(&str, [&str; 2]); 5] = [
+const LOADS: [(&str, [&str; 2]); 7] = [
     ("bulk", ["4 producers", "raw batches of 500 KiB"]),
     ("many-producers", ["32 producers", "raw batches of 15 KiB"]),
     ("one-record", ["One record at a time", "librdkafka, 256 bytes"]),
+    ("keyed", ["8 producers, 1 group", "with keys, at a fixed rate"]),
+    ("keyed-firehose", ["2 busy producers, 1 group", "with keys, at a fixed rate"]),
     ("keyed-librdkafka", ["8 producers, 1 group", "librdkafka at a fixed rate"]),
     ("fan-out-librdkafka", ["2 producers, 8 groups", "librdkafka at a fixed rate"]),
 ];
@@ -56,7 +75,7 @@ const LABEL_WIDTH: usize = 176;
 const COLUMN_WIDTH: usize = 159;
 const LONGEST_BAR: f64 = 98.0;
 const HEAD_HEIGHT: usize = 80;
-const SECTION_HEADING_HEIGHT: usize = 32;
+const GROUP_HEADING_HEIGHT: usize = 32;
 const LOAD_HEIGHT: usize = 46;
 
 /// Blue and orange, which colour-blind readers can tell apart.
@@ -80,13 +99,15 @@ line { stroke: #818b98 }
 </style>
 ";
 
-/// A load that has a stored result, and so a line in the chart.
+/// A load that has a stored result beside Kafka, and so a line in the chart.
 struct ChartLine<'a> {
-    section: &'static str,
-    storage: &'static str,
+    /// The heading of the line's group.
+    title: String,
     label: [&'static str; 2],
     row: &'a Row,
-    stored: &'a StoredRow,
+    shards: u32,
+    turns: Turns,
+    origin: &'a Origin,
 }
 
 pub(super) struct Chart<'a> {
@@ -95,21 +116,24 @@ pub(super) struct Chart<'a> {
 
 impl<'a> Chart<'a> {
     pub(super) fn of(sections: &'a [Section], all: &'a [StoredRow]) -> Self {
-        let mut lines = Vec::new();
-        for section in sections {
-            let Some(&(_, storage)) = SECTIONS.iter().find(|(name, _)| *name == section.name) else { continue };
-            for (row, stored) in measured(section, all) {
-                let Some(&(_, label)) = LOADS.iter().find(|(name, _)| *name == short_name(row)) else { continue };
-                lines.push(ChartLine { section: section.name, storage, label, row, stored });
-            }
-        }
-        Self { lines }
+        let line = |group: &Group, name: &str| {
+            let mut rows = sections.iter().flat_map(|section| measured(section, all));
+            let (row, stored) = rows.find(|(row, _)| row.name == name)?;
+            let &(_, label) = LOADS.iter().find(|(load, _)| *load == short_name(row))?;
+            let turns = stored.turns.seen_from(group.side).filter(|turns| turns.0.contains_key(&Side::Kafka))?;
+            let shards = row.setup.shards_of(group.side);
+            let brokers = if row.setup.nodes == 1 { "One broker" } else { "Three brokers, three replicas" };
+            let title = format!("{brokers}, {}, {}", count_of_shards(shards), group.storage);
+            Some(ChartLine { title, label, row, shards, turns, origin: &stored.origin })
+        };
+        Self { lines: GROUPS.iter().flat_map(|group| group.rows.iter().filter_map(|name| line(group, name))).collect() }
     }
 
     /// The README's text for the chart: the picture, and the footnotes about batches.
     pub(super) fn markdown(&self) -> String {
         let remark = |line: &ChartLine| {
-            BatchRemark::of(line.row, &line.stored.turns, Side::Kafka).map(|remark| (line.row.name.clone(), remark))
+            let subject = format!("`{}` with {}", line.row.name, count_of_shards(line.shards));
+            BatchRemark::of(line.row, &line.turns, Side::Kafka).map(|remark| (subject, remark))
         };
         format!(
             "![{}]({CHART})\n\n{}",
@@ -132,9 +156,9 @@ impl<'a> Chart<'a> {
     pub(super) fn svg(&self) -> String {
         let mut body = head();
         let mut top = HEAD_HEIGHT;
-        for lines in self.lines.chunk_by(|one, other| one.section == other.section) {
-            body += &section_heading(lines, top);
-            top += SECTION_HEADING_HEIGHT;
+        for lines in self.lines.chunk_by(|one, other| one.title == other.title) {
+            body += &group_heading(lines, top);
+            top += GROUP_HEADING_HEIGHT;
             for line in lines {
                 body += &line.svg(top);
                 top += LOAD_HEIGHT;
@@ -155,7 +179,7 @@ impl<'a> Chart<'a> {
 
 impl ChartLine<'_> {
     fn median(&self, side: Side, column: &Column) -> Option<f64> {
-        self.stored.turns.median(side, column.figure)
+        self.turns.median(side, column.figure)
     }
 
     /// Returns `None` for a tie, for a missing figure, and for the rate of a load whose rate is fixed.
@@ -164,7 +188,7 @@ impl ChartLine<'_> {
         if is_rate_fixed && column.figure.key == MB_PER_S.key {
             return None;
         }
-        let ratio = self.stored.turns.ratio(Side::Kafka, column.figure)?;
+        let ratio = self.turns.ratio(Side::Kafka, column.figure)?;
         let is_chronik_higher = ratio.min > TIE_FACTOR;
         let is_tie = !is_chronik_higher && ratio.max >= 1.0 / TIE_FACTOR;
         let is_chronik_better = is_chronik_higher == column.is_higher_better;
@@ -173,7 +197,7 @@ impl ChartLine<'_> {
 
     fn svg(&self, top: usize) -> String {
         let [first_line, second_line] = self.label;
-        let sign = batches::sign(self.row, &self.stored.turns, Side::Kafka);
+        let sign = batches::sign(self.row, &self.turns, Side::Kafka);
         let mut svg = text("label", MARGIN, top + 18, &format!("{first_line}{sign}"));
         svg += &text("muted", MARGIN, top + 34, second_line);
         for (index, column) in COLUMNS.iter().enumerate() {
@@ -219,12 +243,10 @@ fn head() -> String {
     svg
 }
 
-/// Draws the storage and the shards of a section's `lines`, and the machines and commits that they were measured on.
-fn section_heading(lines: &[ChartLine], top: usize) -> String {
-    let shards = lines[0].row.setup.shards;
-    let title = format!("{}, {shards} {}", lines[0].storage, if shards == 1 { "shard" } else { "shards" });
+/// Draws the title of a group's `lines`, and the machines and commits that they were measured on.
+fn group_heading(lines: &[ChartLine], top: usize) -> String {
     let describe = |Origin { commit, cpu, cores, .. }: &Origin| format!("{cores} cores ({cpu}), commit {commit:.7}");
-    let mut origins = Vec::from_iter(lines.iter().map(|line| describe(&line.stored.origin)));
+    let mut origins = Vec::from_iter(lines.iter().map(|line| describe(line.origin)));
     origins.sort();
     origins.dedup();
     let origin = if origins.len() == 1 { origins.remove(0) } else { "several commits or machines".to_owned() };
@@ -233,7 +255,7 @@ fn section_heading(lines: &[ChartLine], top: usize) -> String {
         top + 4,
         WIDTH - MARGIN
     );
-    rule + &text("bold", MARGIN, top + 24, &title) + &text("muted", column_left(0), top + 24, &origin)
+    rule + &text("bold", MARGIN, top + 24, &lines[0].title) + &text("muted", column_left(2), top + 24, &origin)
 }
 
 fn column_left(index: usize) -> usize {
@@ -247,4 +269,20 @@ fn rectangle(class: &str, left: usize, top: usize, width: f64, height: usize) ->
 fn text(class: &str, left: usize, baseline: usize, content: &str) -> String {
     let content = content.replace('&', "&amp;").replace('<', "&lt;");
     format!("<text class=\"{class}\" x=\"{left}\" y=\"{baseline}\">{content}</text>\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_row_of_the_chart_has_its_sides_and_a_label() {
+        for Group { side, rows, .. } in GROUPS {
+            for name in rows {
+                let row = crate::table::select(&[(*name).to_owned()]).unwrap().remove(0);
+                assert!(row.setup.sides.is_superset(&[side, Side::Kafka].into()), "{name}");
+                assert!(LOADS.iter().any(|(load, _)| *load == short_name(&row)), "{name}");
+            }
+        }
+    }
 }

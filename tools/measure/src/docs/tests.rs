@@ -63,6 +63,36 @@ fn the_readme_shows_the_shards_and_no_winner_of_a_fixed_rate() {
     assert_eq!(["chronik better", "kafka better"].map(|class| svg.matches(class).count()), [1, 1]);
 }
 
+/// A round of three brokers, in which 15 shards are half as fast as Kafka, and one shard twice as fast.
+fn round_of_clusters() -> Turns {
+    one_round(&[
+        (Side::Chronik, &[(MB_PER_S, 200.0)]),
+        (Side::Chronik15, &[(MB_PER_S, 50.0)]),
+        (Side::Kafka, &[(MB_PER_S, 100.0)]),
+        (Side::KafkaLong, &[(MB_PER_S, 125.0)]),
+    ])
+}
+
+#[test]
+fn each_number_of_shards_has_a_line_beside_both_lengths_of_turn() {
+    let text = table_of("three/wide", &round_of_clusters());
+    assert!(text.contains("| load | shards | rate over Kafka | rate over Kafka in long turns |"), "{text}");
+    assert!(text.contains("| wide | 1 | 2.00 | 1.60 |\n| wide | 15 | **0.50** | **0.40** |\n"), "{text}");
+}
+
+#[test]
+fn the_chart_leads_with_three_replicas_once_they_are_measured_beside_kafka() {
+    let sections = table::sections();
+    let stored = |row: &str, turns| StoredRow { row: row.to_owned(), turns, origin: Origin::default() };
+    let svg =
+        |turns| Chart::of(&sections, &[stored("fast/bulk", round_of_clusters()), stored("three/bulk", turns)]).svg();
+    let titles = ["three replicas, 15 shards", "three replicas, 1 shard", "One broker, 1 shard"];
+    let measured = svg(round_of_clusters());
+    assert!(titles.map(|title| measured.find(title).unwrap()).is_sorted(), "{measured}");
+    assert_eq!(["chronik better", "kafka better"].map(|class| measured.matches(class).count()), [2, 1]);
+    assert!(!svg(one_round(&[(Side::Chronik, &[(MB_PER_S, 200.0)])])).contains("three replicas"));
+}
+
 #[test]
 fn the_chart_names_no_winner_if_the_rounds_disagree() {
     let rounds = |rates: [f64; 3]| rates.map(|rate| Turn::default().with(MB_PER_S, rate)).to_vec();
@@ -103,7 +133,7 @@ fn a_ratio_is_marked_if_the_batches_differ() {
         assert!(!table_of(row, &with_batches(1.1, 1.0)).contains(['†', '‡']));
     }
     let (readme, svg) = readme_and_chart("fast/one-record", with_batches(12.0, 1.0));
-    assert!(readme.contains("† In `fast/one-record`") && svg.contains('†'), "{readme}");
+    assert!(readme.contains("† In `fast/one-record` with 1 shard") && svg.contains('†'), "{readme}");
 }
 
 #[test]
@@ -123,7 +153,8 @@ fn the_tail_row_stands_beside_the_floors_p99() {
         text.contains("| load | p99, ms | the floor's p99, ms |\n|---|---|---|\n| paced | 3.00 | 2.00 |"),
         "{text}"
     );
-    assert!(text.contains("| paced | 1.50 |") && text.contains("not measured yet"), "{text}");
+    assert!(text.contains("| paced | 1.50 |"), "{text}");
+    assert_eq!(text.matches("###").count(), 1, "sections without figures are left out: {text}");
 }
 
 #[test]
@@ -153,6 +184,6 @@ fn a_failed_turn_is_shown_and_its_round_has_no_ratio() {
 
 #[test]
 fn numbers_have_few_digits() {
-    let numbers = [0.0, 0.0456, 0.456, 4.561, 456.1, 4561.0, 456_100.0, 4_561_000.0].map(number);
-    assert_eq!(numbers, ["0", "0.046", "0.46", "4.56", "456", "4,560", "456,000", "4,560,000"]);
+    let numbers = [0.0, 0.0456, 0.456, 4.561, 456.1, 999.7, 4561.0, 456_100.0, 4_561_000.0].map(number);
+    assert_eq!(numbers, ["0", "0.046", "0.46", "4.56", "456", "1,000", "4,560", "456,000", "4,560,000"]);
 }

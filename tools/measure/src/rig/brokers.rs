@@ -10,17 +10,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use anyhow::Result;
 use harness::broker::Options;
 use harness::cluster::Cluster;
-use harness::secrets::Secrets;
 use harness::{PAUSE, poll};
 use project::build::SERVER;
 use project::install::kafka;
 use project::workspace;
 
+use super::secure::SecureListener;
 use super::{Setup, Side};
 use crate::chronik_bench::{self, Figures};
 use crate::clusters::{self, SHORT_DELAYS};
 use crate::topics::{LIMIT, Offsets, Topics};
 
+/// The release of Apache Kafka that is measured.
+pub(super) const KAFKA_RELEASE: &str = "4.4.0";
 const FIRST_PORT: u16 = 27_192;
 /// Settings that make Kafka remove deleted files at once. By default it keeps them for a minute, and removes none in
 /// the first 30 s after its start, so they would fill the disk.
@@ -28,42 +30,37 @@ const PROMPT_DELETION: [&str; 2] = ["log.segment.delete.delay.ms=100", "log.init
 
 /// The running cluster of one system under test.
 pub(crate) struct Brokers {
-    /// The side that these brokers currently stand for. Kafka's brokers alternate between `Kafka` and `KafkaFlush`.
+    /// The side that these brokers currently stand for. Kafka's brokers serve several sides.
     pub side: Side,
     pub nodes: u16,
     pub cluster: Cluster,
     pub secure: Option<SecureListener>,
 }
 
-/// A broker's second listener, which needs TLS or SASL, and the credentials for it.
-pub(crate) struct SecureListener {
-    pub address: String,
-    pub secrets: Secrets,
-    /// The path of a properties file with which a client can connect to this listener.
-    properties: String,
-}
-
 impl Brokers {
     /// Starts a side's brokers in a new folder below `parent`. `own_settings` are the user's `--set` options, which
-    /// only the side Chronik gets.
+    /// the baseline and Kafka do not get.
     pub(super) fn start(side: Side, setup: &Setup, own_settings: &[String], parent: &Path) -> Result<Self> {
         let folder = workspace::empty_folder(parent.join(side.name()))?;
         let port = FIRST_PORT + 10 * side as u16;
-        let of_setup = setup.settings.iter().filter(|_| side != Side::Baseline);
-        let mut settings = Vec::from_iter(SHORT_DELAYS.iter().chain(of_setup).map(ToString::to_string));
-        let secure =
-            setup.protocol.map(|it| SecureListener::add_to(&mut settings, it, side, port, &folder)).transpose()?;
-        settings.extend(own_settings.iter().filter(|_| side == Side::Chronik).cloned());
+        let secure = setup.protocol.map(|it| SecureListener::create(it, port, setup.nodes, &folder)).transpose()?;
+        let settings = |node| {
+            let of_setup = setup.settings.iter().filter(|_| side != Side::Baseline);
+            let of_kafka = PROMPT_DELETION.iter().filter(|_| side == Side::Kafka);
+            let mut settings =
+                Vec::from_iter(SHORT_DELAYS.iter().chain(of_setup).chain(of_kafka).map(ToString::to_string));
+            settings.extend(secure.iter().flat_map(|listener| listener.settings(side, node)));
+            settings.extend(own_settings.iter().filter(|_| matches!(side, Side::Chronik | Side::Chronik15)).cloned());
+            settings
+        };
         let cluster = if side == Side::Kafka {
-            kafka::install()?;
-            let settings = Vec::from_iter(settings.iter().map(String::as_str).chain(PROMPT_DELETION));
-            harness::kafka::start(|flags| kafka::java(flags, ""), &folder, port, setup.nodes, &settings)?
+            let jars = kafka::install_release(KAFKA_RELEASE)?;
+            harness::kafka::start_each(|flags| kafka::java_in(&jars, flags, ""), &folder, port, setup.nodes, settings)?
         } else {
-            let mut options = Options::with(&settings).shards(setup.shards);
-            if setup.is_without_io_uring {
-                options = options.arguments(&["--io-uring", if side == Side::Baseline { "required" } else { "off" }]);
-            }
-            Cluster::chronik(&SERVER.path(), &folder, port, setup.nodes, |_| options.clone())?
+            let io_uring = ["--io-uring", if side == Side::Baseline { "required" } else { "off" }];
+            let arguments = if setup.is_without_io_uring { &io_uring[..] } else { &[] };
+            let options = |node| Options::with(&settings(node)).shards(setup.shards_of(side)).arguments(arguments);
+            Cluster::chronik(&SERVER.path(), &folder, port, setup.nodes, options)?
         };
         // Kafka listens before its brokers have registered.
         let mut topics = Topics::at(&cluster.brokers[0])?;
@@ -75,7 +72,7 @@ impl Brokers {
     /// Runs chronik-bench against these brokers, through the secure listener if there is one.
     pub(crate) fn load(&self, arguments: &str) -> Result<Figures> {
         match &self.secure {
-            Some(it) => chronik_bench::run_with(&it.address, arguments, &["--command-config", &it.properties]),
+            Some(it) => chronik_bench::run_with(&it.address(), arguments, &["--command-config", &it.properties]),
             None => chronik_bench::run(&self.cluster.bootstrap(), arguments),
         }
     }
@@ -123,25 +120,6 @@ impl Brokers {
 impl Drop for Brokers {
     fn drop(&mut self) {
         clusters::kill(&mut self.cluster);
-    }
-}
-
-impl SecureListener {
-    /// Creates credentials, and adds a listener for `protocol` to the `settings` of the broker whose first port is
-    /// `port`.
-    fn add_to(settings: &mut Vec<String>, protocol: &str, side: Side, port: u16, folder: &Path) -> Result<Self> {
-        let secrets = Secrets::create(folder)?;
-        let address = format!("127.0.0.1:{}", port + 2);
-        let mut listeners = format!("PLAINTEXT://127.0.0.1:{port},{protocol}://{address}");
-        if side == Side::Kafka {
-            settings.push(format!("advertised.listeners={listeners}"));
-            settings.push("listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL".into());
-            listeners += &format!(",CONTROLLER://127.0.0.1:{}", port + 1);
-        }
-        settings.push(format!("listeners={listeners}"));
-        settings.extend(secrets.tls_settings().into_iter().filter(|_| protocol.ends_with("SSL")));
-        settings.extend(secrets.sasl_settings().into_iter().filter(|_| protocol.starts_with("SASL")));
-        Ok(Self { address, properties: secrets.write(protocol, &secrets.for_java(protocol))?, secrets })
     }
 }
 

@@ -4,13 +4,13 @@
 //! Why Kafka's CPU time for a record decides: under a load with a fixed rate, the rate cannot show an improvement.
 //! Why groups of turns are compared: a single turn varies more than the JVM gains in it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use project::install::kafka;
 
-use super::{Brokers, Rig, report, served_by};
+use super::brokers::KAFKA_RELEASE;
+use super::{Brokers, Rig, report};
 use crate::clusters::journal_files;
 use crate::turns::{CPU_EACH, Side, Turn};
 
@@ -18,9 +18,9 @@ use crate::turns::{CPU_EACH, Side, Turn};
 const TURNS_PER_GROUP: usize = 3;
 /// Kafka counts as warm when a group of runs needs at most this fraction less CPU time than the previous group.
 const CPU_SAVING_MAX: f64 = 0.03;
-/// The shortest warm-up of a newly started Kafka. Its JIT compiler is busy for about this long, and the CPU time may
-/// meanwhile look as if it had stopped falling.
-const FIRST_WARM_UP_SECONDS_MIN: u64 = 90;
+/// The shortest warm-up of a newly started Kafka, with one broker and with three. The JIT compilers are busy for about
+/// this long, and the CPU time may meanwhile look as if it had stopped falling.
+const FIRST_WARM_UP_SECONDS_MIN: [u64; 2] = [90, 150];
 const WARM_UP_SECONDS_MAX: u32 = 300;
 
 impl Rig<'_> {
@@ -29,8 +29,10 @@ impl Rig<'_> {
         let seconds_max = self.changes.warm_up_max.unwrap_or(WARM_UP_SECONDS_MAX).into();
         let mut last_turns = BTreeMap::new();
         let mut is_capped = false;
-        for &side in self.row.setup.sides.iter().filter(|side| **side != Side::Floor) {
-            let is_kafka = served_by(side) == Side::Kafka;
+        let first_seconds_min = FIRST_WARM_UP_SECONDS_MIN[usize::from(self.row.setup.nodes > 1)];
+        let sides = BTreeSet::from_iter(self.row.setup.sides.iter().map(|side| side.in_usual_turns()));
+        for side in sides.into_iter().filter(|side| *side != Side::Floor) {
+            let is_kafka = side.served_by() == Side::Kafka;
             let started = Instant::now();
             let mut costs = Vec::new();
             let last = loop {
@@ -40,9 +42,7 @@ impl Rig<'_> {
                 costs.extend(last.get(CPU_EACH));
                 let seconds = started.elapsed().as_secs();
                 let is_warm = match is_kafka {
-                    true => {
-                        has_levelled(&costs) && (self.running.is_kafka_warm || seconds >= FIRST_WARM_UP_SECONDS_MIN)
-                    }
+                    true => has_levelled(&costs) && (self.running.is_kafka_warm || seconds >= first_seconds_min),
                     false => journal_files(&self.running.brokers_of(side)?.cluster) == journals,
                 };
                 if is_warm || seconds >= seconds_max {
@@ -58,7 +58,7 @@ impl Rig<'_> {
                 self.running.is_kafka_warm = true;
                 let end =
                     if is_capped { "**but may still have been getting faster**" } else { "until it got no faster" };
-                self.warm_up_note = format!("Kafka {} was warmed with each load, {end}.", kafka::version()?);
+                self.warm_up_note = format!("Kafka {KAFKA_RELEASE} was warmed with each load, {end}.");
                 println!("{}", self.warm_up_note);
             }
         }

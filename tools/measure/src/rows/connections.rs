@@ -77,7 +77,7 @@ fn connector(brokers: &Brokers) -> Result<impl Fn() -> Result<Wire> + Sync> {
     let text = format!("{}ssl.keystore.location={}\n", secrets.for_java(PROTOCOL), secrets.path("client.pem"));
     let settings = Settings::read(secrets.write("connections", &text)?.as_ref())?;
     Ok(move || {
-        let mut wire = Wire::open_with(&listener.address, "xtask", &settings)?;
+        let mut wire = Wire::open_with(&listener.address(), "xtask", &settings)?;
         request_metadata(&mut wire).map(|()| wire)
     })
 }

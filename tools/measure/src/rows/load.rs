@@ -5,11 +5,14 @@
 //! Why the load counts as started only when the high watermark moves: clients may need seconds to connect, and to form
 //!   their groups.
 
+mod length;
+
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use harness::PAUSE;
+use length::Length;
 
 use super::observe_during;
 use crate::clusters::Usage;
@@ -32,8 +35,8 @@ const RETENTION_TURN_S_MIN: f64 = 5.0;
 /// The fraction of the free disk space that one run may fill. A run is shortened if it would fill more at the rate of
 /// the warm-up.
 const FREE_SPACE_FRACTION_MAX: f64 = 0.6;
-/// The length of the unmeasured beginning of a run, as a fraction of its measured time.
-const SETTLE_FRACTION: f64 = 0.5;
+/// A row fails if the disk's space would shorten its measured time to fewer seconds than this.
+const MEASURED_S_MIN: f64 = 0.5;
 
 pub(crate) fn measure(rig: &mut Rig, shape: &Shape) -> Result<Turns> {
     let Rig { row, changes, .. } = *rig;
@@ -47,17 +50,19 @@ pub(crate) fn measure(rig: &mut Rig, shape: &Shape) -> Result<Turns> {
         })
     };
     // The warm-up runs of a load without a fixed rate are short: its rate is not known yet, and it could fill the disk.
-    let warm_s = if shape.rates.is_some() { 5.0 } else { 1.0 };
-    let warm = rig.warm(|brokers| on_new_topic(brokers, &|topic| Ok(topic.measure(warm_s)?.0)))?;
-    let rate = |side: &Side| warm[side].get(RATE).unwrap_or_default();
-    let bytes_per_s = warm.keys().map(rate).fold(0.0, f64::max) * shape.record_bytes as f64;
-    let full_after_s = disk::free_bytes(&rig.running.folder)? / f64::from(row.setup.nodes) / bytes_per_s;
-    let seconds = (full_after_s * FREE_SPACE_FRACTION_MAX / (1.0 + SETTLE_FRACTION)).min(row.seconds.into());
-    // A turn with retention cannot be shortened.
-    ensure!(
-        !shape.has_retention || full_after_s > RETENTION_TURN_S_MIN,
-        "this load fills the disk in {full_after_s:.1} s, but retention may delete only every {RETENTION_TURN_S_MIN} s"
-    );
+    let warm_up = Length::usual(if shape.rates.is_some() { row.seconds.min(5).into() } else { 1.0 });
+    let warm = rig.warm(|brokers| on_new_topic(brokers, &|topic| Ok(topic.measure(warm_up)?.0)))?;
+    let rate = |side: Side| warm.get(&side.in_usual_turns()).and_then(|turn| turn.get(RATE)).unwrap_or_default();
+    let nodes = row.setup.nodes;
+    let free_records = disk::free_bytes(&rig.running.folder)? / f64::from(nodes) / shape.record_bytes as f64;
+    let mut seconds = f64::from(row.seconds);
+    for &side in &row.setup.sides {
+        let full_after_s = free_records / rate(side);
+        seconds = seconds.min(Length::seconds_within(side, nodes, full_after_s * FREE_SPACE_FRACTION_MAX));
+        // A turn with retention cannot be shortened.
+        let fits = seconds >= MEASURED_S_MIN && (!shape.has_retention || full_after_s > RETENTION_TURN_S_MIN);
+        ensure!(fits, "{} fills the disk in {full_after_s:.1} s, which is too soon: raise --gib", side.name());
+    }
 
     let can_floor_run_it = matches!(shape.client, Client::Raw(_)) && flags.is_empty();
     let sides = Vec::from_iter(row.setup.sides.iter().copied().filter(|side| *side != Side::Floor || can_floor_run_it));
@@ -65,8 +70,8 @@ pub(crate) fn measure(rig: &mut Rig, shape: &Shape) -> Result<Turns> {
     Ok(take_turns(row, sides, |side| match (side, &floor) {
         (Side::Floor, Some(floor)) => floor.turn(shape, seconds),
         _ => on_new_topic(rig.running.brokers_of(side)?, &|topic| match shape.has_retention {
-            true => topic.measure_with_retention(seconds, rate(&side)),
-            false => Ok(topic.measure(seconds)?.0),
+            true => topic.measure_with_retention(seconds, rate(side)),
+            false => Ok(topic.measure(Length::of(side, nodes, seconds))?.0),
         }),
     }))
 }
@@ -102,7 +107,7 @@ impl TopicUnderLoad<'_> {
         let segment_s = self.shape.records_in(1) as f64 / records_per_s;
         let needed_s = segment_s.clamp(RETENTION_TURN_S_MIN, RETENTION_WAIT_S_MAX).max(seconds);
         for seconds in [needed_s, needed_s * 2.0] {
-            if let (turn, 1..) = self.measure(seconds)? {
+            if let (turn, 1..) = self.measure(Length::of(self.brokers.side, self.brokers.nodes, seconds))? {
                 return Ok(turn);
             }
         }
@@ -110,11 +115,10 @@ impl TopicUnderLoad<'_> {
     }
 
     /// Runs the load once. Returns its figures, and how many records retention deleted in the measured time.
-    fn measure(&self, seconds: f64) -> Result<(Turn, i64)> {
+    fn measure(&self, length: Length) -> Result<(Turn, i64)> {
         let TopicUnderLoad { name, brokers, shape, flags } = *self;
-        let measured = Duration::from_secs_f64(seconds);
-        let settle = measured.mul_f64(SETTLE_FRACTION);
-        let times = format!("--warm-up {}ms --duration {}ms", settle.as_millis(), measured.as_millis());
+        let [lead_in, measured] = [length.lead_in_s, length.measured_s].map(Duration::from_secs_f64);
+        let times = format!("--warm-up {}ms --duration {}ms", lead_in.as_millis(), measured.as_millis());
         let load = || brokers.load(&format!("{} {flags} --topic {name} {times}", shape.arguments(brokers.nodes)));
         let mut offsets = Offsets::of(name, shape.partitions, &brokers.cluster)?;
         let before = offsets.high_watermark()?;
@@ -132,7 +136,7 @@ impl TopicUnderLoad<'_> {
                     usage: Usage::so_far(&brokers.cluster)?,
                 })
             };
-            Ok([sample_at(settle)?, sample_at(settle + measured)?])
+            Ok([sample_at(lead_in)?, sample_at(lead_in + measured)?])
         })?;
         let records = (last.stored - first.stored) as f64;
         let bytes = records * shape.record_bytes as f64;
@@ -141,7 +145,7 @@ impl TopicUnderLoad<'_> {
             .turn()
             .with(CPU, used.cpu_seconds / bytes * 1e9)
             .with(CPU_EACH, used.cpu_seconds / records * 1e6)
-            .with(SLEEPS, used.sleeps() / seconds)
+            .with(SLEEPS, used.sleeps() / length.measured_s)
             .with(WRITTEN, used.written_bytes / bytes / f64::from(brokers.nodes));
         Ok((turn, last.deleted - first.deleted))
     }

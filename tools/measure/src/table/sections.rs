@@ -7,8 +7,8 @@ use super::{Goal, Method, Row, Section, Setup};
 use crate::disk::Disk;
 use crate::rig::Rig;
 use crate::rows::{acls, connections, failover, long_tests, queues, scale, transactions, whole_runs};
-use crate::shapes::{EVERYDAY, Shape};
-use crate::turns::Side::{self, Baseline, Chronik, Floor, Kafka, KafkaFlush};
+use crate::shapes::{EVERYDAY, FIREHOSES, Shape};
+use crate::turns::Side::{self, Baseline, Chronik, Chronik15, Floor, Kafka, KafkaFlush, KafkaLong};
 use crate::turns::{COMMIT_P50, CPU, CPU_EACH, Figure, KIB_EACH, MB_PER_S, P50, P99, PAUSE, RATE, Turns};
 
 pub(crate) const PERFORMANCE: &str = "docs/reference/performance.md";
@@ -38,25 +38,33 @@ pub(crate) fn sections() -> Vec<Section> {
     let transactional = &Setup { nodes: 3, settings: transactions::SETTINGS, ..chronik_beside(&[Kafka]) };
     let secure = |protocol, settings, sides| Setup { protocol: Some(protocol), settings, ..chronik_beside(sides) };
     let tls = &secure("SSL", ONE_CIPHER, &[Kafka]);
+    let cluster = &Setup { nodes: 3, disk: Some(Disk::FastXfs), ..chronik_beside(&[Chronik15, Kafka]) };
     vec![
+        // These rows come before the saturating ones, because they leave CPU time to the JIT compilers of a new Kafka.
+        section("three-everyday", "Three brokers under everyday workloads, fast device", Some(PERFORMANCE),
+            loads(&format!("{EVERYDAY},{FIREHOSES}"), cluster, 3)),
+        section("three", "Three brokers at their highest rate, fast device", Some(PERFORMANCE), vec![
+            load("bulk", cluster).seconds(2),
+            load("many-producers", cluster).seconds(2).beside(KafkaLong).beside(KafkaFlush),
+            load("one-window", cluster).seconds(2),
+            load("wide", cluster).seconds(2).beside(KafkaLong),
+            load("consumed", cluster).seconds(2),
+            load("one-record", cluster).seconds(2),
+        ]),
+        section("three-tls", "Three brokers with TLS for clients and replication, fast device", Some(PERFORMANCE),
+            loads("bulk-consumed", &Setup { protocol: Some("SSL"), settings: ONE_CIPHER, ..cluster.clone() }, 2)),
         section("fast", "One broker with one shard, fast device", Some(PERFORMANCE),
             loads("bulk,many-producers,one-window,wide,tiny,steady,unbatched,one-record,paced", &fast(&[Kafka, Floor]), 2)),
         section("tail", "The p99 beside the floor's, fast device", Some(PERFORMANCE),
             vec![load("paced", &fast(&[Floor])).seconds(1).rounds(11).goal(P99, Some(Floor), 2.0)]).introduction(TAIL),
         section("slow", "One broker with one shard, slow disk", Some(PERFORMANCE),
             loads("bulk,many-producers,unbatched,one-record", &slow, 2)),
-        // This section has no Kafka. Three Kafka brokers saturate a small machine, so a ratio to them would say
-        // nothing.
-        section("three", "Three brokers with one shard each, fast device", Some(PERFORMANCE),
-            loads("bulk,many-producers,consumed,unbatched,large-batches", three_fast, 2)),
         section("everyday", "Everyday workloads on one shard, fast device", Some(PERFORMANCE),
             loads(EVERYDAY, &fast(&[Kafka]), 5)),
         section("everyday-15", "Everyday workloads on 15 shards, fast device", Some(PERFORMANCE),
             loads(EVERYDAY, &Setup { shards: 15, ..fast(&[Kafka]) }, 5)),
         section("librdkafka-15", "Producers and consumers of librdkafka on 15 shards, fast device", Some(PERFORMANCE),
             loads("keyed-librdkafka,fan-out-librdkafka", &Setup { shards: 15, ..fast(&[Kafka]) }, 5)),
-        section("three-4", "Three brokers with 4 shards each, fast device", Some(PERFORMANCE),
-            loads("keyed", &Setup { nodes: 3, shards: 4, ..fast(&[]) }, 5)),
         section("failover", "Failover with three brokers", Some(PERFORMANCE), vec![
             row("kill", "the leader is killed under load", three, failover::kill, &[PAUSE]).rounds(10),
             row("stop", "the leader is stopped (SIGTERM) under load", three, |rig| failover::stop(rig, 100), &[PAUSE]).rounds(7),
@@ -145,7 +153,7 @@ pub(crate) fn sections() -> Vec<Section> {
             loads("bulk,many-producers", &Setup { shards: 16, is_without_io_uring: true, ..fast(&[Baseline]) }, 3))
             .introduction(WITHOUT_IO_URING),
         section("more", "Further loads, which are not stored", None,
-            loads("wide-steady,compressed,librdkafka,retention,fixed-rate,hot-partitions,tail-100,tail-quiet", &fast(&[Kafka, Floor]), 2)),
+            loads("wide-steady,compressed,librdkafka,retention,fixed-rate,large-batches,hot-partitions,tail-100,tail-quiet", &fast(&[Kafka, Floor]), 2)),
         section("scale", "Costs at scale, which are not stored", None, vec![
             with_own_brokers("many-shards", "1 to 64 shards: system calls, messages and flushes of a request; needs perf", scale::many_shards),
             with_own_brokers("many-connections", "8,000 connections that each send a record a second", scale::many_connections),
@@ -227,6 +235,11 @@ impl Row {
 
     fn seconds(self, seconds: u32) -> Self {
         Self { seconds, ..self }
+    }
+
+    fn beside(mut self, side: Side) -> Self {
+        self.setup.sides.insert(side);
+        self
     }
 
     fn real_producer(self) -> Self {

@@ -56,6 +56,18 @@ pub fn install() -> Result<()> {
     })
 }
 
+/// Downloads the jars of another release of Kafka, unless they are up to date. Returns their folder, for [`java_in`].
+pub fn install_release(version: &str) -> Result<PathBuf> {
+    let folder = workspace::target().join(format!("kafka-{version}"));
+    let pom = workspace::read(POM)?.replace("${kafka.version}", version);
+    super::once(&folder, &pom, || {
+        fs::write(folder.join("pom.xml"), &pom)?;
+        fs::write(folder.join("log4j2.properties"), LOGGING)?;
+        fetch_jars(&folder.join("pom.xml"), &folder)
+    })?;
+    Ok(folder)
+}
+
 /// Lets the JVM store the classes that an admin tool loads, which halves the CPU time of each tool that the tests start.
 /// A JVM that finds no usable archive loads the classes as usual, so the outcome is not checked.
 fn archive_classes(archive: &Path) -> Result<()> {
@@ -87,8 +99,13 @@ pub fn pom_property(pom: &str, name: &str) -> Result<String> {
 /// The command for a JVM with these flags. Its class path is `first`, which is empty or ends with a colon, and Kafka's
 /// jars.
 pub fn java(flags: &[&str], first: &str) -> Result<Command> {
+    java_in(&jars(), flags, first)
+}
+
+/// As [`java`], with the jars in the folder `jars`.
+pub fn java_in(jars: &Path, flags: &[&str], first: &str) -> Result<Command> {
     ensure!(exists("java"), "java is not installed: cargo xtask tools");
-    let (mut java, jars) = (command("java", flags), jars().display().to_string());
+    let (mut java, jars) = (command("java", flags), jars.display());
     java.arg(format!("-Dlog4j2.configurationFile={jars}/log4j2.properties")).args(["-cp", &format!("{first}{jars}/*")]);
     Ok(java)
 }
