@@ -39,7 +39,7 @@ struct TopicCursor {
     /// The index, within the topic, of the partition that gets the next record without a key.
     keyless_partition_index: u32,
     /// The bytes of the records that were generated since `keyless_partition_index` last changed. The sticky
-    /// partitioner moves on to the next partition when these bytes fill a batch.
+    /// partitioner moves on to another partition when these bytes fill a batch.
     sticky_partition_bytes: u64,
 }
 
@@ -106,7 +106,12 @@ impl RecordGenerator {
         topic.sticky_partition_bytes += bytes;
         let has_room = topic.sticky_partition_bytes + bytes <= options.batch_bytes.unwrap_or(JAVA_BATCH_BYTES);
         if options.partitioner == Partitioner::RoundRobin || !has_room {
-            topic.keyless_partition_index = (topic.keyless_partition_index + 1) % count;
+            let step = match options.partitioner {
+                Partitioner::RoundRobin => 1,
+                // With a fixed step, all producers would reach each partition together, as real ones do not.
+                Partitioner::Sticky => self.random.random_range(1..count.max(2)),
+            };
+            topic.keyless_partition_index = (topic.keyless_partition_index + step) % count;
             topic.sticky_partition_bytes = 0;
         }
     }
@@ -162,8 +167,15 @@ mod tests {
     #[test]
     fn partitions_follow_the_key_or_the_partitioner() {
         assert_eq!(partitions("", 5), [[0, 1, 2, 0, 1]]);
-        assert_eq!(partitions("--partitioner sticky --batch-bytes 600", 5), [[0, 0, 1, 1, 2]]);
         assert_eq!(partitions("--keys 1", 5), [[kafka_client::partition_of_key(b"1", 3); 5]]);
+    }
+
+    #[test]
+    fn sticky_producers_fill_a_batch_and_then_choose_their_partitions_independently() {
+        let all = partitions("--partitioner sticky --batch-bytes 600 --producers 2", 200);
+        assert!(all.iter().flat_map(|records| records.chunk_by(PartialEq::eq)).all(|batch| batch.len() == 2));
+        let distances = all[0].iter().zip(&all[1]).map(|(one, other)| (3 + one - other) % 3);
+        assert_eq!(std::collections::BTreeSet::from_iter(distances).len(), 3);
     }
 
     #[test]

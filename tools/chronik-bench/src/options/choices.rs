@@ -47,7 +47,7 @@ impl ClientKind {
 pub(crate) enum Partitioner {
     /// Each record goes to the next partition.
     RoundRobin,
-    /// A batch's worth of records goes to one partition, as in Java.
+    /// A batch's worth of records goes to one random partition, as in Java.
     Sticky,
 }
 
