@@ -169,6 +169,11 @@ impl FrameReader {
         self.buffer.len() < bytes && self.stream.is_drained()
     }
 
+    /// The peer has probably sent bytes since the last read, so the next read tries the socket before it waits.
+    pub fn expect_bytes(&mut self) {
+        self.stream.expect_bytes();
+    }
+
     async fn fill_to(&mut self, bytes: usize) -> Result<(), FrameError> {
         while self.buffer.len() < bytes {
             if self.fill(bytes - self.buffer.len()).await? == 0 {

@@ -54,6 +54,10 @@ pub enum Accepted {
 pub struct ReadHalf(ReadSide);
 pub struct WriteHalf(WriteSide);
 
+/// What the kernel has not taken of a write, as it goes on the wire.
+#[must_use = "the write must be finished"]
+pub struct Unsent(Vec<u8>);
+
 enum ReadSide {
     Plain(PlainRead),
     Tls(TlsRead),
@@ -201,6 +205,14 @@ impl ReadHalf {
         matches!(self.0, ReadSide::Tls(_))
     }
 
+    /// Makes the next read try the socket first, also if the stream [is drained](Self::is_drained).
+    pub(crate) fn expect_bytes(&mut self) {
+        match &mut self.0 {
+            ReadSide::Plain(half) => half.expect_bytes(),
+            ReadSide::Tls(half) => half.expect_bytes(),
+        }
+    }
+
     /// Whether the last read took all available bytes. If so, the next one most likely waits for the peer.
     pub(crate) fn is_drained(&self) -> bool {
         match &self.0 {
@@ -211,17 +223,20 @@ impl ReadHalf {
 }
 
 impl WriteHalf {
-    /// For slices that cannot be kept during a wait. Sends what the kernel takes at once, and appends the rest to
-    /// `unsent`, which the caller must write next. With TLS that is all of them.
-    pub fn write_or_copy(&mut self, slices: &[&[u8]], unsent: &mut Vec<u8>) {
-        let mut sent = match &self.0 {
-            WriteSide::Plain(half) => half.offer(slices),
-            WriteSide::Tls(_) => 0,
-        };
-        unsent.reserve_exact(slices.iter().map(|slice| slice.len()).sum::<usize>() - sent);
-        for slice in slices {
-            unsent.extend_from_slice(slice.get(sent..).unwrap_or_default());
-            sent = sent.saturating_sub(slice.len());
+    /// For slices that cannot be kept during a wait. Sends what the kernel takes at once, and returns a copy of the rest.
+    /// The next call on this half must be [`Self::finish_write`].
+    pub fn begin_write(&mut self, slices: &[&[u8]]) -> io::Result<Unsent> {
+        match &self.0 {
+            WriteSide::Plain(half) => Ok(half.begin_write(slices)),
+            WriteSide::Tls(half) => half.begin_write(slices),
+        }
+    }
+
+    /// Sends the rest of a write. It fails in the same ways as [`Self::write_all_vectored`].
+    pub async fn finish_write(&mut self, unsent: Unsent) -> io::Result<()> {
+        match &self.0 {
+            WriteSide::Plain(half) => half.write_all_vectored(&[&unsent.0]).await,
+            WriteSide::Tls(half) => half.finish_write(unsent).await,
         }
     }
 

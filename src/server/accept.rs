@@ -25,7 +25,7 @@ use futures_lite::future::or;
 use futures_util::future::join_all;
 use limits::ShardMemory;
 use mesh::Mesh;
-use mesh::message::{ClientConnection, Core, CoreLoad, MakeRoom};
+use mesh::message::{ClientConnection, Core, Destination, MakeRoom, MoveReason, keeps_counts_even};
 use metrics::RefusalReason;
 use model::{BrokerId, Monotonic, ShardId};
 use net::stream::{Accepted, Listener};
@@ -285,6 +285,13 @@ impl Acceptor {
         self.hand_to(ShardId(shard), client);
     }
 
+    /// The destination may have agreed long ago, and to many connections. Heavy connections are few.
+    fn may_move(&self, from: ShardId, to: Destination) -> bool {
+        let count = |shard: ShardId| self.open_connections.borrow().counts_by_shard()[shard.0];
+        let has_room = to.reason == MoveReason::Crowding || keeps_counts_even(count(from), count(to.shard));
+        has_room && !self.blocked.contains(to.shard)
+    }
+
     fn hand_to(self: &Rc<Self>, ShardId(shard): ShardId, client: ClientConnection) {
         let acceptor = self.clone();
         let scope = ConnectionScope { shard, listener_index: client.listener, ip: client.accepted.peer_address().ip() };
@@ -293,14 +300,9 @@ impl Acceptor {
         self.world.rt.spawn(async move {
             // An error means that the shard has stopped, which also closes the connection.
             let moved = ended.await;
-            if let Ok(Some((wanted, client))) = moved {
-                // That shard may have agreed long ago, and to many connections.
-                let load = |shard: usize| CoreLoad {
-                    connections: acceptor.open_connections.borrow().counts_by_shard()[shard],
-                    busy: 0.0,
-                };
-                let has_room = load(wanted.0).has_room_for_one_of(load(shard)) && !acceptor.blocked.contains(wanted);
-                acceptor.hand_to(if has_room { wanted } else { ShardId(shard) }, client);
+            if let Ok(Some((destination, client))) = moved {
+                let from = ShardId(shard);
+                acceptor.hand_to(if acceptor.may_move(from, destination) { destination.shard } else { from }, client);
             }
             acceptor.open_connections.borrow_mut().remove(scope);
             acceptor.ended_connections.update(|count| count + 1);

@@ -70,7 +70,9 @@ impl ShardCore {
                 caller.reply::<Box<ShardStart>>(());
             }),
             Request::ShardCore(ShardCoreRequest::Connection(client)) => self.begun().clients.serve(client, caller),
-            Request::ShardCore(ShardCoreRequest::HasRoom(other)) => self.begun().clients.answer_for_room(other, caller),
+            Request::ShardCore(ShardCoreRequest::HasRoom(question)) => {
+                self.begun().clients.answer_for_room(question, caller)
+            }
             Request::ShardCore(ShardCoreRequest::MakeRoom(among)) => {
                 self.begun().clients.close_slow_logins(among, caller)
             }

@@ -22,7 +22,7 @@ struct Connection(FrameReader, WriteHalf);
 impl Connection {
     async fn open(cluster: &Cluster) -> Connection {
         let (read, write) = cluster.connect().await;
-        Connection(FrameReader::new(read, 1 << 20), write)
+        Connection(FrameReader::new(read, 64 << 20), write)
     }
 
     async fn ask<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
@@ -47,12 +47,19 @@ impl Producer {
     /// Connects to the first broker, and creates the topic.
     pub(crate) async fn open(cluster: &Cluster, partitions: i32, replicas: i16) -> Producer {
         let mut connection = Connection::open(cluster).await;
-        assert_eq!(connection.ask(&create_topic(TOPIC, partitions, replicas, &[]), 7).await.topics[0].error_code, 0);
+        assert_eq!(
+            connection.ask(&create_topic(TOPIC, partitions, replicas, &[("retention.ms", "-1")]), 7).await.topics[0]
+                .error_code,
+            0
+        );
         let topic = connection.ask(&metadata(TOPIC, false), VERSION).await.topics.remove(0);
         let led = topic.partitions.iter().filter(|partition| partition.leader_id.0 == 1);
         let end_offsets = led.map(|partition| (partition.partition_index, 0)).collect();
-        let batch = BatchBuilder::new(cluster.rt.wall_ms()).with(NewRecord::value(&[7; 200])).build().into();
-        Producer { connection, batch, end_offsets, sent_batches: 0 }
+        Producer { connection, batch: batch_with_record_of(200), end_offsets, sent_batches: 0 }
+    }
+
+    pub(crate) fn with_records_of(self, bytes: usize) -> Producer {
+        Producer { batch: batch_with_record_of(bytes), ..self }
     }
 
     /// Sends one produce request with a batch for each of `batches` partitions. Successive requests go round the
@@ -67,6 +74,10 @@ impl Producer {
         }
         self.sent_batches += batches;
     }
+}
+
+fn batch_with_record_of(bytes: usize) -> Bytes {
+    BatchBuilder::new(0).with(NewRecord::value(&vec![7; bytes])).build().into()
 }
 
 #[derive(Clone, Copy)]

@@ -12,7 +12,7 @@ use chronik::server::{Setup, World, metadata_core, shard_core};
 use config::process::Machine;
 use config::{Config, Given, Origin, Sources};
 use futures_util::FutureExt;
-use metrics::{Metrics, State};
+use metrics::{Metrics, ShardMetrics, State};
 use model::ShardId;
 use net::stream::sim::{SimNet, SimNetOptions};
 use net::stream::{ReadHalf, WriteHalf};
@@ -130,10 +130,20 @@ impl Cluster {
         std::array::from_fn(|index| (after[index] - before[index]) as f64 / units as f64)
     }
 
+    /// The sum of a figure over all shards of all brokers.
+    pub(crate) fn sum(&self, figure: impl Fn(&ShardMetrics) -> u64) -> u64 {
+        self.brokers.iter().flat_map(|broker| &broker.metrics.shards).map(|shard| figure(shard)).sum()
+    }
+
+    /// The bytes that each shard of the first broker has received from clients, and has sent to them.
+    pub(crate) fn client_bytes_by_shard(&self) -> Vec<u64> {
+        self.brokers[0].metrics.shards.iter().map(|shard| shard.bytes_in.get() + shard.bytes_out.get()).collect()
+    }
+
     fn totals(&self) -> [u64; COUNT_NAMES.len()] {
         let sum = |count: &dyn Fn(&Broker) -> u64| self.brokers.iter().map(count).sum();
         [
-            sum(&|broker| (0..SHARDS).map(|shard| broker.metrics.shard(shard).cross_shard_calls.get()).sum()),
+            self.sum(|shard| shard.cross_shard_calls.get()),
             sum(&|broker| broker.shards.iter().map(|shard| self.runtime.sleep_count(*shard)).sum()),
             self.net.send_count(),
             sum(&|broker| broker.disk.io_counts().writes),

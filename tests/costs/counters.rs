@@ -14,7 +14,15 @@ static COPIED_BYTES: AtomicUsize = AtomicUsize::new(0);
 /// The calls on sockets, rings and futexes. A request needs no others.
 static SYSTEM_CALLS: AtomicUsize = AtomicUsize::new(0);
 
-thread_local!(static IS_EXEMPT: Cell<bool> = const { Cell::new(false) });
+thread_local! {
+    static IS_EXEMPT: Cell<bool> = const { Cell::new(false) };
+    static OWN_COPIED_BYTES: Cell<usize> = const { Cell::new(0) };
+}
+
+/// The bytes that this thread has copied so far, also if it is exempt.
+pub(crate) fn copied_by_this_thread() -> usize {
+    OWN_COPIED_BYTES.get()
+}
 
 pub(crate) fn exempt_this_thread() {
     IS_EXEMPT.set(true);
@@ -58,6 +66,7 @@ unsafe impl GlobalAlloc for Counting {
 unsafe extern "C" fn memcpy(to: *mut c_void, from: *const c_void, bytes: usize) -> *mut c_void {
     if bytes >= COPY_BYTES_MIN {
         count(&COPIED_BYTES, bytes);
+        OWN_COPIED_BYTES.set(OWN_COPIED_BYTES.get() + bytes);
     }
     // SAFETY: memmove demands less than memcpy. The optimiser must not learn that the two do not overlap.
     unsafe { libc::memmove(std::hint::black_box(to), from, bytes) }

@@ -16,7 +16,7 @@ const PARTITIONS: i32 = 3 * SHARDS as i32;
 const REQUESTS_PER_ROUND: usize = SHARDS;
 /// The pause before each produce request. It lets all shards fall asleep, so that no two requests share a wake-up or a
 /// write.
-const PAUSE_BETWEEN_REQUESTS: Duration = Duration::from_millis(10);
+const PAUSE_BETWEEN_REQUESTS: Duration = Duration::from_millis(8);
 
 /// A load to measure: its name, the number of batches in each produce request, the settings of its consumer if it has
 /// one, and the highest counts allowed.
@@ -29,8 +29,8 @@ fn a_broker_works_only_on_the_shards_with_records() {
     let loads = [
         ("1 batch", 1, None, [1.0, 5.0, 2.0, 1.0, 0.0]),
         ("32 batches", 32, None, [15.0, 38.0, 2.0, 16.0, 0.0]),
-        ("1 batch, session", 1, session(1), [2.0, 8.0, 4.0, 1.0, 0.0]),
-        ("1 batch, no session", 1, plain(1), [2.0, 8.0, 4.0, 1.0, 0.0]),
+        ("1 batch, session", 1, session(1), [2.0, 5.5, 4.0, 1.0, 0.0]),
+        ("1 batch, no session", 1, plain(1), [2.0, 5.5, 4.0, 1.0, 0.0]),
         ("1 batch, session, min bytes", 1, session(8), [2.0, 8.0, 2.5, 1.0, 0.0]),
         ("1 batch, no session, min bytes", 1, plain(8), [2.0, 8.0, 2.5, 1.0, 0.0]),
         ("16 batches, session", 16, session(1), [30.0, 45.0, 12.0, 16.0, 0.0]),
@@ -41,10 +41,31 @@ fn a_broker_works_only_on_the_shards_with_records() {
 
 #[test]
 fn replication_takes_two_frames_for_each_shard_and_follower() {
-    // After a single batch no further batch carries the new high watermark to a follower, so it takes a third frame.
+    // Each shard gets a single batch every 140 ms, and the next one carries the high watermark to the followers.
     let loads =
-        [("1 batch", 1, None, [1.0, 17.0, 9.0, 3.0, 0.0]), ("16 batches", 16, None, [15.0, 138.0, 68.0, 48.0, 0.0])];
+        [("1 batch", 1, None, [1.0, 11.0, 7.0, 3.0, 0.0]), ("16 batches", 16, None, [15.0, 138.0, 68.0, 48.0, 0.0])];
     check_costs(3, [0.0, 330.0, 70.0, 0.0, 9.0], &loads);
+}
+
+#[test]
+fn a_consumer_between_its_polls_costs_only_a_few_reads() {
+    const FLUSHES_PER_POLL: usize = 100;
+    Cluster::run(1, async |cluster| {
+        let mut producer = Producer::open(cluster, 1, 1).await;
+        for has_session in [true, false] {
+            let mut consumer = Consumer::open(cluster, &producer, FetchSettings { has_session, batches_min: 1 }).await;
+            // The credit for pushed records grows from poll to poll.
+            for _ in 0..4 {
+                let before = cluster.sum(|shard| shard.fetch_partitions.get());
+                for _ in 0..FLUSHES_PER_POLL {
+                    producer.produce(1).await;
+                }
+                consumer.consume(FLUSHES_PER_POLL).await;
+                let reads = cluster.sum(|shard| shard.fetch_partitions.get()) - before;
+                assert!((1..=10).contains(&reads), "{reads} reads for one poll");
+            }
+        }
+    });
 }
 
 /// Runs `loads` on a cluster in which every broker has a replica of each partition, and asserts their bounds. `idle`

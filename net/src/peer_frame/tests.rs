@@ -49,25 +49,6 @@ fn frames_are_read_whole_from_a_stream_in_pieces_of_any_size() {
 }
 
 #[test]
-fn a_frame_that_the_socket_takes_only_in_part_is_finished_from_the_copy() {
-    let body = Vec::from_iter((0..MAX).map(|index| (index % 251) as u8));
-    reactor::block_on(async {
-        let (read, mut write, _peer_read) = pair().await;
-        let (mut frames, mut unsent, mut count) = (PeerFrameReader::new(read, MAX), Vec::new(), 0);
-        while unsent.is_empty() {
-            write.write_or_copy(&[&header(&[&body]), &body[..1000], &[], &body[1000..]], &mut unsent);
-            count += 1;
-        }
-        let reading = async {
-            for _ in 0..count {
-                assert!(frames.next().await.expect("a good frame").is_some_and(|received| received == body));
-            }
-        };
-        join(write.write_all_vectored(&[&unsent]), reading).await.0.expect("it is open");
-    });
-}
-
-#[test]
 fn read_exactly_leaves_the_bytes_after_the_frame_in_the_stream() {
     reactor::block_on(async {
         let (mut read, mut stream, _peer_read) = pair().await;

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 
 use super::sim::{SimAccepted, SimReadHalf, SimWriteHalf};
 use super::socket::{RingAccepted, RingReadHalf, RingWriteHalf};
-use super::{Accepted, ReadHalf, ReadSide, WriteHalf, WriteSide};
+use super::{Accepted, ReadHalf, ReadSide, Unsent, WriteHalf, WriteSide};
 
 pub(super) enum PlainRead {
     Ring(RingReadHalf),
@@ -85,6 +85,12 @@ impl PlainRead {
         }
     }
 
+    pub(super) fn expect_bytes(&mut self) {
+        if let PlainRead::Ring(half) = self {
+            half.expect_bytes();
+        }
+    }
+
     pub(super) fn is_drained(&self) -> bool {
         match self {
             PlainRead::Ring(half) => half.is_drained(),
@@ -99,6 +105,16 @@ impl PlainWrite {
             PlainWrite::Ring(half) => half.write_all_vectored(slices).await,
             PlainWrite::Sim(half) => half.write_all_vectored(slices).await,
         }
+    }
+
+    pub(super) fn begin_write(&self, slices: &[&[u8]]) -> Unsent {
+        let mut sent = self.offer(slices);
+        let mut unsent = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum::<usize>() - sent);
+        for slice in slices {
+            unsent.extend_from_slice(slice.get(sent..).unwrap_or_default());
+            sent = sent.saturating_sub(slice.len());
+        }
+        Unsent(unsent)
     }
 
     /// Sends as much as fits without waiting, and returns how much that was. Errors are left to the next write.

@@ -189,6 +189,10 @@ impl RingReadHalf {
         self.is_drained
     }
 
+    pub(super) fn expect_bytes(&mut self) {
+        self.is_drained = false;
+    }
+
     pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         loop {
             self.readable().await?;

@@ -21,7 +21,9 @@ use crate::check::import::Stage;
 use crate::check::lost_directory::LostDirectory;
 use crate::check::one_history::{Electable, OneHistory};
 use crate::check::replicas::{check_complete, check_copies, check_epochs, check_equal};
-use crate::check::{Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, queue, sequence, tier};
+use crate::check::{
+    Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, queue, sequence, tier, windows,
+};
 use crate::mix::{Feature, Mix};
 use crate::operator::Slip;
 use crate::process::Running;
@@ -167,7 +169,15 @@ impl Audit {
             .map(|what| Checker::Repaired.breach(what))
             .or_else(|| replicas.and_then(|()| self.check_balanced()).err())
             .or_else(|| self.check_tiers_settled(world, &all).err())
-            .or_else(|| self.check_drive_budgets(world).err()))
+            .or_else(|| self.check_drive_budgets(world).err())
+            .or_else(|| self.check_windows(world).err()))
+    }
+
+    fn check_windows(&self, world: &World) -> Result<(), Breach> {
+        let running = self.brokers.iter().zip(&self.running).filter(|(id, _)| world.is_up(**id));
+        let metrics = Vec::from_iter(running.filter_map(|(_, running)| running.metrics()));
+        let pool_bytes = self.mix.window_bytes_max.unwrap_or(limits::REPLICA_BYTES_PER_SHARD_MAX);
+        Checker::Windows.of("the cluster", windows::check_settled(&metrics, pool_bytes))
     }
 
     /// Checks that no running broker has a background operation that has been waiting for its drive for seconds.

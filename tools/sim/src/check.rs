@@ -23,6 +23,7 @@ pub(crate) mod replicas;
 pub(crate) mod sequence;
 pub(crate) mod tier;
 pub(crate) mod transactions;
+pub(crate) mod windows;
 
 use std::fmt;
 
@@ -61,6 +62,9 @@ pub(crate) enum Checker {
     /// On an idle broker, no background operation holds or awaits a part of a drive's I/O budget for seconds. Such an
     /// operation shows that budget has leaked.
     DriveBudget,
+    /// In the idle cluster, the leaders use exactly the windows that their followers count as granted, and no shard has
+    /// granted more than its pool.
+    Windows,
     /// An idempotent producer leaves no gap, and no duplicate of a batch that was not deleted.
     Sequence,
     /// A producer's oldest request never gets an error that ends a real client, such as OUT_OF_ORDER_SEQUENCE_NUMBER.

@@ -109,6 +109,10 @@ pub(crate) struct Mix {
     pub has_tiny_log_limits: bool,
     /// A budget so small that fetches wait for one another.
     pub fetched_bytes_max: Option<usize>,
+    /// A pool so small that replication streams compete for their windows.
+    pub window_bytes_max: Option<usize>,
+    /// A limit so low that ordinary connections count as heavy, and spread over the shards.
+    pub heavy_traffic_min: Option<usize>,
     pub disk: SimDiskOptions,
     /// The faults to draw from; each entry is equally likely.
     pub strikes: Vec<Strike>,
@@ -200,6 +204,8 @@ impl Mix {
             producer_bytes_max: None,
             has_tiny_log_limits: constraints.aim.is_none() && seed.is_multiple_of(3),
             fetched_bytes_max: (constraints.aim.is_none() && seed.is_multiple_of(4)).then_some(8 << 10),
+            window_bytes_max: (constraints.aim.is_none() && seed % 5 < 2).then_some(16 << 10),
+            heavy_traffic_min: (constraints.aim.is_none() && seed % 7 < 3).then_some(1),
             odd_broker: None,
             slips: Vec::new(),
             restores_recklessly: constraints.aim.is_none() && seed.is_multiple_of(2) && may_fork(&features),

@@ -101,6 +101,8 @@ pub(crate) struct Broker {
     pub producer_bytes_max: Option<usize>,
     pub has_tiny_log_limits: bool,
     pub fetched_bytes_max: Option<usize>,
+    pub window_bytes_max: Option<usize>,
+    pub heavy_traffic_min: Option<usize>,
     pub running: Running,
     /// When its newest process started.
     pub started_ns: Rc<Cell<u64>>,
@@ -202,6 +204,8 @@ impl Broker {
         config.first_producer_epoch = self.first_producer_epoch;
         config.producer_bytes_max = self.producer_bytes_max;
         config.fetched_bytes_max = self.fetched_bytes_max;
+        config.window_bytes_max = self.window_bytes_max;
+        config.heavy_traffic_min = self.heavy_traffic_min;
         config.log_limits = self.has_tiny_log_limits.then_some(model::log::LogLimits::TINY);
         config.journal = journal::BOUNDS;
         config

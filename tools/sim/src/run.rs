@@ -98,6 +98,8 @@ impl Run {
             first_producer_epoch: mix.first_producer_epoch,
             producer_bytes_max: mix.producer_bytes_max,
             fetched_bytes_max: mix.fetched_bytes_max,
+            window_bytes_max: mix.window_bytes_max,
+            heavy_traffic_min: mix.heavy_traffic_min,
             has_tiny_log_limits: mix.has_tiny_log_limits,
             ..Broker::default()
         };

@@ -66,6 +66,11 @@ impl Cluster {
     pub(crate) fn ready_with(seed: u64, shards: &[usize], adjust: impl Fn(&mut Broker)) -> Cluster {
         // Only the script causes faults.
         let net = SimNetOptions { refused_one_in: 0, slow_one_in: 0, ..SimNetOptions::default() };
+        Cluster::ready_on(seed, shards, net, adjust)
+    }
+
+    /// As [`Cluster::ready_with`], on a network with these options.
+    pub(crate) fn ready_on(seed: u64, shards: &[usize], net: SimNetOptions, adjust: impl Fn(&mut Broker)) -> Cluster {
         let mut cluster = Cluster::down(seed, shards, net, adjust);
         let all = cluster.brokers();
         all.iter().for_each(|broker| cluster.start(*broker));

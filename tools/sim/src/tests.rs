@@ -18,3 +18,4 @@ mod tails;
 mod tiering;
 mod transactions;
 mod undeletion;
+mod windows;

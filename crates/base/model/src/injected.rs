@@ -98,6 +98,10 @@ pub struct InjectedFaults {
     pub keep_fetched_memory: bool,
     /// Each step of a log's maintenance leaks a reservation of the drive's I/O budget, so the budget runs out.
     pub leak_drive_budget: bool,
+    /// A leader goes on with its stream's window when the follower grants a smaller one.
+    pub keep_large_window: bool,
+    /// A fetch session that moves to another shard begins each partition at offset 0 there.
+    pub move_forgets_offsets: bool,
     /// A connection that moves to another shard is anonymous there.
     pub move_forgets_principal: bool,
     /// The first produce request of a connection waits for no quota.

@@ -127,3 +127,11 @@ pub struct Confirmation {
     /// prove that it still leads.
     pub high_watermark: Option<i64>,
 }
+
+/// From a follower: how many bytes the leader may have sent on their stream that are not acknowledged yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WindowGrant {
+    /// Counts the grants of a connection, so that the leader can say which one it obeys.
+    pub number: u32,
+    pub bytes: u32,
+}

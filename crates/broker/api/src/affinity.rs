@@ -16,7 +16,7 @@ pub(crate) struct Affinity {
     favourite: Cell<Option<ShardId>>,
     lead: Cell<u8>,
     has_changed: Cell<bool>,
-    /// Whether the connection must stay on this shard, because it has had an explicit fetch session or a share session.
+    /// Whether the connection must stay on this shard, because it has had a share session.
     pub(crate) is_bound: Cell<bool>,
 }
 
@@ -34,7 +34,7 @@ impl Affinity {
     /// The shard that has been the favourite all the time since the last call of this.
     pub(crate) fn take(&self) -> Option<ShardId> {
         let is_steady = !self.has_changed.take() && self.lead.get() >= LEAD_MIN;
-        self.favourite.get().filter(|_| is_steady && !self.is_bound.get())
+        self.favourite.get().filter(|_| is_steady)
     }
 }
 

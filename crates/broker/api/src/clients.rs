@@ -10,7 +10,7 @@ use futures_util::future::{LocalBoxFuture, join_all};
 use limits::ShardMemory;
 use mesh::Caller;
 use mesh::admin_link::Link;
-use mesh::message::{ClientConnection, Core, CoreLoad, MakeRoom, TakeClientUsage};
+use mesh::message::{ClientConnection, Core, MakeRoom, MoveQuestion, TakeClientUsage};
 use model::ShardId;
 use runtime::StopFlag;
 use security::Security;
@@ -71,10 +71,10 @@ impl Clients {
         });
     }
 
-    /// Replies whether this shard takes a connection from a shard with the `other` load.
-    pub fn answer_for_room(&self, other: CoreLoad, caller: Caller) {
+    /// Replies whether this shard takes a connection from another shard.
+    pub fn answer_for_room(&self, question: MoveQuestion, caller: Caller) {
         let (rt, connections) = (self.broker.rt.clone(), self.connections.clone());
-        self.broker.rt.spawn(async move { caller.reply::<CoreLoad>(connections.has_room(&rt, other).await) });
+        self.broker.rt.spawn(async move { caller.reply::<MoveQuestion>(connections.has_room(&rt, question).await) });
     }
 
     /// Closes connections that are slow to log in, to make room for new ones, and replies with the number closed.

@@ -17,6 +17,7 @@ mod patience;
 mod quota;
 mod reader;
 mod responses;
+mod traffic;
 mod writer;
 
 use std::cell::{Cell, RefCell};
@@ -25,11 +26,11 @@ use std::rc::Rc;
 
 use futures_lite::future::or;
 use limits::ShardMemory;
-use mesh::message::{ClientConnection, MakeRoom};
+use mesh::message::{ClientConnection, Destination, MakeRoom};
 use mesh::meter;
 use mesh::tally::ShardTally;
 use metrics::ShardMetrics;
-use model::{Monotonic, ShardId};
+use model::Monotonic;
 use net::frame::FrameReader;
 use runtime::Rt;
 use runtime::local::{Budget, Notify};
@@ -50,6 +51,7 @@ pub(crate) struct Connections {
     newcomers: Newcomers,
     client_usage: ShardClientUsage,
     questions: moves::Questions,
+    heavy: traffic::HeavyConnections,
     request_memory: RequestMemory,
     read_buffers: Budget,
     memory: ShardMemory,
@@ -58,6 +60,8 @@ pub(crate) struct Connections {
 
 /// State shared by a connection's reader, its writer and the shard's sweep for idle connections.
 struct Connection {
+    /// Its index among the open connections of its shard.
+    key: usize,
     session: Rc<Session>,
     request_bytes: Budget,
     /// Limits the memory that this connection's concurrently running requests may take from the shard's budget for
@@ -93,6 +97,7 @@ impl Connections {
             newcomers: Newcomers::new(),
             client_usage: ShardClientUsage::default(),
             questions: moves::Questions::new(),
+            heavy: traffic::HeavyConnections::default(),
             request_memory: RequestMemory::new(memory),
             read_buffers: Budget::new(memory.read_buffers),
             memory: *memory,
@@ -161,9 +166,10 @@ impl Connections {
 }
 
 impl Connection {
-    fn new(session: Rc<Session>, memory: &ShardMemory, now: Monotonic) -> Connection {
+    fn new(key: usize, session: Rc<Session>, memory: &ShardMemory, now: Monotonic) -> Connection {
         session.on_progress(now);
         Connection {
+            key,
             session,
             // One connection must leave room for the others.
             request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX.min(memory.produces / 2)),
@@ -197,25 +203,30 @@ pub(crate) async fn serve(
     broker: Rc<Broker>,
     connections: Rc<Connections>,
     client: ClientConnection,
-) -> Option<(ShardId, ClientConnection)> {
+) -> Option<(Destination, ClientConnection)> {
     let ClientConnection { accepted, listener, moving } = client;
     let address = accepted.peer_address();
     let now = broker.rt.now();
     let settings = &broker.config.broker;
-    let (session, received, opened) = match moving.map(|moving| *moving.downcast().expect("`moves` has packed it")) {
-        Some(Moving { session, received, opened, from }) => {
-            broker.metrics.connections_moved.add((from != broker.shard.cx.id).into());
-            (Rc::new(Session::resume(listener, address, session)), Some(received), opened)
-        }
-        None => (Rc::new(Session::new(listener, address)), None, now),
-    };
+    let (session, received, opened, heavy_traffic) =
+        match moving.map(|moving| *moving.downcast().expect("`moves` has packed it")) {
+            Some(Moving { session, fetch_session, received, opened, from, heavy_traffic }) => {
+                broker.metrics.connections_moved.add((from != broker.shard.cx.id).into());
+                let session = Session::resume(listener, address, session);
+                fetch_session.into_iter().for_each(|carried| session.fetch_session.resume(&broker, carried));
+                (Rc::new(session), Some(received), opened, heavy_traffic)
+            }
+            None => (Rc::new(Session::new(listener, address)), None, now, 0),
+        };
     // In a container, the kernel's queues count as the broker's memory.
     let unsent_bytes = (connections.memory.unsent / (connections.count() + 1)).max(limits::UNSENT_BYTES_MIN);
     let lost = |error: &_| tracing::debug!("the connection of {session} was lost before it was served: {error}");
     let (read, write) = accepted.limit_unsent(unsent_bytes).and_then(|()| accepted.bind()).inspect_err(lost).ok()?;
     write.set_buffers(settings.socket_send_buffer_bytes, settings.socket_receive_buffer_bytes);
-    let connection = Rc::new(Connection { opened, ..Connection::new(session, &connections.memory, now) });
-    let key = connections.open.borrow_mut().insert(connection.clone());
+    let key = connections.open.borrow().vacant_key();
+    let connection = Rc::new(Connection { opened, ..Connection::new(key, session, &connections.memory, now) });
+    connections.open.borrow_mut().insert(connection.clone());
+    connections.heavy.report(key, heavy_traffic, now);
     broker.metrics.connection_opened();
     if connections.closing.get() {
         connection.responses.stop_reading();
@@ -239,6 +250,7 @@ pub(crate) async fn serve(
         connection.count_and_log_close(&broker, &Close::Stopping.into());
     }
     connections.open.borrow_mut().remove(key);
+    connections.heavy.report(key, 0, now);
     connections.client_usage.collect_from(&connection.session, broker.rt.now());
     broker.metrics.connection_closed();
     moves::pack(&broker, connection, answered?)

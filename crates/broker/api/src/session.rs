@@ -19,6 +19,7 @@ use super::throttle::Throttle;
 use crate::access::login::Login;
 use crate::broker::Broker;
 use crate::records::fetch::ConnectionFetchSessions;
+use crate::records::fetch::streak::FetchStreak;
 use crate::records::share;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -38,6 +39,7 @@ pub(crate) struct Session {
     pub(crate) usage: ConnectionUsage,
     pub(super) allowed_topics: AllowedTopics,
     pub(super) fetch_session: ConnectionFetchSessions,
+    pub(crate) fetch_streak: FetchStreak,
     pub(super) share_session: share::SessionPlace,
     pub(crate) held: Held,
     pub(crate) affinity: Affinity,
@@ -51,7 +53,8 @@ pub(crate) struct Session {
     last_progress: Cell<Monotonic>,
 }
 
-/// What a connection takes along to another shard. Nothing else of a [`Session`] outlasts a request, or else it is a cache.
+/// What a connection takes along to another shard. Its fetch session goes along too. Nothing else of a [`Session`]
+/// outlasts a request, or else it is a cache.
 #[derive(Default)]
 pub(crate) struct Carried {
     principal: OnceCell<Box<str>>,
@@ -79,6 +82,7 @@ impl Session {
             usage,
             allowed_topics,
             fetch_session,
+            fetch_streak: FetchStreak::default(),
             share_session: share::SessionPlace::default(),
             held,
             affinity,

@@ -68,6 +68,10 @@ pub struct Config {
     pub producer_bytes_max: Option<usize>,
     /// Replaces each shard's budget for fetched records. Only the simulator sets it.
     pub fetched_bytes_max: Option<usize>,
+    /// Replaces each shard's pool for the windows of replication streams. Only the simulator sets it.
+    pub window_bytes_max: Option<usize>,
+    /// Replaces the traffic from which a connection counts as heavy, in bytes a second. Only the simulator sets it.
+    pub heavy_traffic_min: Option<usize>,
     /// Replaces each shard's limits for its logs. Only the simulator sets it.
     pub log_limits: Option<model::log::LogLimits>,
     lines: Vec<Line>,
@@ -418,6 +422,8 @@ impl Layers {
             first_producer_epoch: 0,
             producer_bytes_max: None,
             fetched_bytes_max: None,
+            window_bytes_max: None,
+            heavy_traffic_min: None,
             log_limits: None,
             lines,
             doubts: [self.doubts, doubts, of_machine, open_doors].concat(),

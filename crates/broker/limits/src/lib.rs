@@ -317,9 +317,10 @@ pub const REPLICA_REOPEN_BACKOFF: Backoff = Backoff::from_millis(3, 100);
 pub const REPLICA_REFUSED_BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 
 /// The longest time for which a leader holds back a new high watermark, in the hope of sending it to a follower along
-/// with records. It is longer than the usual pause between a shard's batches, because a frame without records wakes a
-/// shard on both brokers.
-pub const HIGH_WATERMARK_DELAY_MAX: Duration = Duration::from_millis(25);
+/// with records. It is longer than the usual pause between the batches of one shard among many, because a frame without
+/// records wakes a shard on both brokers. No client waits for it: a follower with readers is told at once, and a new
+/// leader computes its own.
+pub const HIGH_WATERMARK_DELAY_MAX: Duration = Duration::from_millis(250);
 
 /// Longest wait of a `safe` read on a follower, for the leader's confirmation and for the records below it.
 pub const CONFIRMATION_MAX: Duration = cluster::limits::READ_INDEX_MAX.saturating_mul(2);
@@ -341,9 +342,15 @@ pub const REPLICA_READ_BYTES: usize = 256 << 10;
 /// batch may exceed it.
 pub const REPLICA_WINDOW_BYTES_MAX: usize = 16 << 20;
 
-/// Lower bound of a stream's window of unflushed bytes, which matters for followers with little memory or many leaders.
-/// It is twice the amount that one partition may add to a frame.
-pub const REPLICA_WINDOW_BYTES_MIN: usize = 2 * REPLICA_READ_BYTES;
+/// A window that lets two partitions add their most to a frame. An older follower's window is never smaller. A stream that
+/// needs less reports its need only if its window is hardly larger.
+pub const REPLICA_SMALL_WINDOW_BYTES: usize = 2 * REPLICA_READ_BYTES;
+
+/// How often a leader repeats what window its stream needs.
+pub const REPLICA_NEED_INTERVAL: Duration = Duration::from_secs(1);
+
+/// For this long a follower goes by a need that the leader has not repeated.
+pub const REPLICA_NEED_LIFETIME: Duration = Duration::from_secs(3);
 
 /// Maximum number of bytes that have been sent to a follower's shard, over all streams, but not yet flushed there.
 pub const REPLICA_BYTES_PER_SHARD_MAX: usize = 64 << 20;

@@ -14,9 +14,8 @@ use metadata::limits::partitions_bytes;
 use super::{
     ARRIVING_BYTES_PER_SHARD_MAX, CONNECTIONS_PER_SHARD_MAX, CONTROL_BYTES_PER_SHARD_MAX, DECODED_BYTES_PER_SHARD_MAX,
     FETCHED_BYTES_PER_SHARD_MAX, METRICS_PAGE_BYTES_MAX, PRODUCE_BYTES_MIN, PRODUCE_BYTES_PER_SHARD_MAX,
-    READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX, REPLICA_BYTES_PER_SHARD_MAX, REPLICA_WINDOW_BYTES_MAX,
-    REPLICA_WINDOW_BYTES_MIN, RESPONSE_BYTES_PER_SHARD_MAX, SESSION_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX,
-    TAIL_BYTES_PER_SHARD_MAX,
+    READ_CACHE_BYTES_PER_SHARD, READS_AHEAD_MAX, REPLICA_BYTES_PER_SHARD_MAX, RESPONSE_BYTES_PER_SHARD_MAX,
+    SESSION_BYTES_PER_SHARD_MAX, SMALL_BYTES_PER_SHARD_MAX, TAIL_BYTES_PER_SHARD_MAX,
 };
 
 const MIB: usize = 1 << 20;
@@ -208,13 +207,6 @@ impl ShardMemory {
         }
     }
 
-    /// Maximum number of bytes that a leader may have in flight to this shard, if the shard has `streams` replication
-    /// streams.
-    pub fn replication_window(&self, streams: usize) -> u32 {
-        let window = (self.replicas / streams.max(1)).clamp(REPLICA_WINDOW_BYTES_MIN, REPLICA_WINDOW_BYTES_MAX);
-        u32::try_from(window).expect("some MiB")
-    }
-
     /// Upper bound on the shard's memory that cannot be freed on demand. A produce request counts twice, because its
     /// records are copied to their logs.
     const fn held(&self) -> usize {
@@ -265,16 +257,6 @@ mod tests {
         assert_eq!((memory.read_cache, memory.tails), (16 * MIB, 16 * MIB));
         assert_eq!((memory.kept_buffers, memory.producers), (4 * MIB, 8 * MIB));
         assert_eq!((memory.reads_ahead, memory.connections), (2, 1024));
-    }
-
-    #[test]
-    fn a_followers_streams_share_its_memory() {
-        let (large, small) = (ShardMemory::new(u64::MAX, 1), ShardMemory::new(GIB, 8));
-        assert_eq!(
-            [0, 1, 4, 8].map(|streams| large.replication_window(streams)),
-            [16 << 20, 16 << 20, 16 << 20, 8 << 20]
-        );
-        assert_eq!([1, 2, 1000].map(|streams| small.replication_window(streams)), [4 << 20, 2 << 20, 512 << 10]);
     }
 
     #[test]

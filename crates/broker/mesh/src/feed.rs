@@ -12,7 +12,7 @@
 //! *Not here*: the shard's subscriptions (`shard::replicas::subscriptions`), the fetch (`api::records::fetch`).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use model::ShardId;
 use records::batch::HEADER_BYTES;
@@ -20,6 +20,7 @@ use smallvec::SmallVec;
 
 use crate::message::{Fetched, Subscriber, SubscriptionId};
 use crate::queue;
+pub use crate::queue::Arrival;
 
 /// The most memory that one consumer's connection may reserve for records that shards push to it. Pushing more would
 /// gain little: for larger responses, asking the shards is cheap compared with handling the bytes.
@@ -27,6 +28,9 @@ pub const PUSH_CREDIT_BYTES_MAX: usize = 1 << 20;
 /// The bytes that each push of one partition's records takes from the consumer's reserved memory, on top of the records
 /// themselves.
 const PUSH_OVERHEAD_BYTES: usize = 512;
+/// The most deliveries of one subscription between two fetches. A consumer that fetches again at once gets all its
+/// records without asking. For one that pauses, it is cheaper to ask once than to get a delivery after each flush.
+const DELIVERIES_AHEAD_MAX: u8 = 8;
 
 /// What a shard pushes to a consumer's connection: new records of subscribed partitions, and subscriptions that have
 /// ended.
@@ -56,6 +60,15 @@ pub struct FeedSender {
     free_credit_bytes: AtomicUsize,
     has_credit_run_low: AtomicBool,
     is_closed: AtomicBool,
+    /// How often a fetch has begun or ended. It is odd during a fetch.
+    fetch_edges: AtomicU64,
+}
+
+/// Counts the deliveries that one subscription has made since the consumer's last fetch ended.
+#[derive(Default)]
+pub struct DeliveriesAhead {
+    fetch_edges: u64,
+    count: u8,
 }
 
 impl FeedSender {
@@ -67,6 +80,18 @@ impl FeedSender {
     /// the shard must send it without waiting for anything.
     pub fn announce_report(&self, shard: ShardId) {
         self.messages.send(FeedMessage::Announcement(shard), 0);
+    }
+
+    /// Counts a subscription's next delivery. Returns false if it is not worth making, because no fetch has come for the
+    /// last ones.
+    pub fn wants_delivery(&self, ahead: &mut DeliveriesAhead) -> bool {
+        let fetch_edges = self.fetch_edges.load(Relaxed);
+        let is_fetching = fetch_edges % 2 == 1;
+        if is_fetching || ahead.fetch_edges != fetch_edges {
+            *ahead = DeliveriesAhead { fetch_edges, count: 0 };
+        }
+        ahead.count = ahead.count.saturating_add(1);
+        ahead.count <= DELIVERIES_AHEAD_MAX
     }
 
     /// Whether the memory that the consumer has reserved for pushed records (its credit) probably has room for `bytes`
@@ -125,6 +150,7 @@ impl Feed {
             free_credit_bytes: 0.into(),
             has_credit_run_low: true.into(),
             is_closed: false.into(),
+            fetch_edges: 0.into(),
         };
         Feed { sender: Arc::new(sender), messages, shards_yet_to_report: SmallVec::new() }
     }
@@ -136,6 +162,13 @@ impl Feed {
     /// Marks the feed as closed, so that no shard begins to push the records of another partition through it.
     pub fn close(&self) {
         self.sender.is_closed.store(true, Relaxed);
+    }
+
+    /// Tells the shards that a fetch has begun or has ended.
+    pub fn set_fetching(&self, is_fetching: bool) {
+        let edges = self.sender.fetch_edges.load(Relaxed) + 1;
+        debug_assert_eq!(edges % 2 == 1, is_fetching, "a session has one fetch at a time");
+        self.sender.fetch_edges.store(edges, Relaxed);
     }
 
     pub fn credit_bytes(&self) -> usize {
@@ -158,10 +191,10 @@ impl Feed {
 
     /// Waits until shards may have pushed `bytes` of records, a shard has stopped pushing a partition's records, or
     /// half of the memory for pushed records is used.
-    pub async fn until_bytes_arrive(&self, bytes: usize) {
+    pub fn until_bytes_arrive(&self, bytes: usize) -> Arrival {
         // Wait for at least the size of a batch header, so that reports without records rarely end the wait. Each of
         // those counts as one byte.
-        self.messages.until_queued_weight(bytes.clamp(HEADER_BYTES, PUSH_CREDIT_BYTES_MAX)).await;
+        self.messages.until_queued_weight(bytes.clamp(HEADER_BYTES, PUSH_CREDIT_BYTES_MAX))
     }
 
     /// Takes the reports that shards have pushed, after waiting for those that are only announced, and joins them into
@@ -229,6 +262,18 @@ mod tests {
         assert!(delivers(feed.sender(), 9_000));
         feed.resize_credit(5_000);
         assert_eq!(feed.credit_bytes(), 10_000, "the records still take the memory");
+    }
+
+    #[test]
+    fn a_subscription_gets_only_a_few_deliveries_ahead_of_its_consumer() {
+        let (feed, mut ahead) = (Feed::new(Subscriber(ShardId(0), 1)), DeliveriesAhead::default());
+        let mut wanted = || (0..1000).filter(|_| feed.sender().wants_delivery(&mut ahead)).count();
+        for _ in 0..2 {
+            feed.set_fetching(true);
+            assert_eq!(wanted(), 1000, "the fetch may wait for fetch.min.bytes");
+            feed.set_fetching(false);
+            assert_eq!(wanted(), usize::from(DELIVERIES_AHEAD_MAX));
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! *Invariants*: one message per shard for each step of a request, never one per partition.
 //! *Not here*: Kafka's wire structs (they stop at `api`), and how messages travel (the crate's root).
 
+mod connections;
 mod directories;
 mod imports;
 mod records;
@@ -31,6 +32,7 @@ use storage::data_dir::places::Places;
 use storage::log::OldSegment;
 use uuid::Uuid;
 
+pub use connections::*;
 pub use directories::{
     Assigned, CheckDirectories, ContinueAssigning, DirectoryMove, DirectoryStart, DirectoryState, FreeSpace, ListAside,
     ListMoves, MoveError, MoveReplicas, OldestSegments, PauseFollowing, Paused, ReplaceLost, ResumeFollowing, TakeOver,
@@ -196,9 +198,9 @@ calls! {
         /// Start the shard. This is the first request to the executor.
         Begin(Box<ShardStart>) -> (),
         /// The shard takes over a client's connection, and replies when the connection ends, or moves to another shard.
-        Connection(ClientConnection) -> Option<(model::ShardId, ClientConnection)>,
-        /// Whether the shard has room for a connection of a shard with this load.
-        HasRoom(CoreLoad) -> bool,
+        Connection(ClientConnection) -> Option<(Destination, ClientConnection)>,
+        /// Whether the shard has room for a connection of another shard.
+        HasRoom(MoveQuestion) -> bool,
         /// Close connections that are slow to log in, to make room for new ones, and report the number closed.
         MakeRoom(MakeRoom) -> usize,
         /// Report the requests, bytes and records of each of the shard's clients since the last such request.
@@ -373,26 +375,3 @@ pub enum Core {
 
 /// The cluster's metadata, shared by all cores.
 pub type SharedImage = Arc<Image>;
-
-pub struct ClientConnection {
-    pub accepted: net::stream::Accepted,
-    /// An index into the listeners of the settings.
-    pub listener: usize,
-    /// What it brings from its former shard, which only `api::connection` can read. `None` for a new connection.
-    pub moving: Option<Box<dyn std::any::Any + Send>>,
-}
-
-#[derive(Clone, Copy)]
-pub struct CoreLoad {
-    pub connections: usize,
-    /// The part of the time in which its thread runs.
-    pub busy: f64,
-}
-
-impl CoreLoad {
-    /// Whether this shard can take an average connection of `other`.
-    pub fn has_room_for_one_of(self, other: CoreLoad) -> bool {
-        let busy_after = self.busy + other.busy / other.connections.max(1) as f64;
-        self.connections <= other.connections + other.connections / 4 + 1 && busy_after <= (other.busy + 0.1).max(0.8)
-    }
-}

@@ -6,10 +6,10 @@
 //! length.
 //! *Why*: waking a sleeping core costs far more than passing an item to it.
 
-use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, mpsc};
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 
@@ -75,15 +75,26 @@ impl<T> Receiver<T> {
     }
 
     /// Waits until the weights of the queued items add up to at least `weight`.
-    pub(crate) async fn until_queued_weight(&self, weight: usize) {
+    pub(crate) fn until_queued_weight(&self, weight: usize) -> Arrival {
+        Arrival { threshold: self.threshold.clone(), awaited_weight: self.taken_weight + weight as u64 }
+    }
+}
+
+/// Resolves when enough has arrived in a queue. Only one task at a time may wait for a queue.
+pub struct Arrival {
+    threshold: Arc<WakeThreshold>,
+    awaited_weight: u64,
+}
+
+impl Future for Arrival {
+    type Output = ();
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let WakeThreshold { sent_weight, wake_at_weight, waker } = &*self.threshold;
-        let awaited = self.taken_weight + weight as u64;
-        poll_fn(|context| {
-            waker.register(context.waker());
-            wake_at_weight.store(awaited, SeqCst);
-            if sent_weight.load(SeqCst) >= awaited { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
+        waker.register(context.waker());
+        wake_at_weight.store(self.awaited_weight, SeqCst);
+        if sent_weight.load(SeqCst) >= self.awaited_weight { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
@@ -97,7 +108,7 @@ impl<T> Drop for Receiver<T> {
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
-    use std::task::{Context, Wake, Waker};
+    use std::task::{Wake, Waker};
 
     use super::*;
 

@@ -45,7 +45,7 @@ metric_set! {
         mutations_refused: Counter = "chronik_mutations_refused_total";
         /// Parts of clients' requests that were passed to another shard, and reports of new records to consumers there.
         cross_shard_calls: Counter = "chronik_cross_shard_calls_total";
-        /// Connections of clients that have moved to the shard whose partitions they mostly use.
+        /// Connections of clients that have moved to another shard: to the one whose partitions they mostly use, or away from other heavy connections.
         connections_moved: Counter = "chronik_connections_moved_total";
         /// Bytes received from clients.
         bytes_in: Counter = "chronik_network_in_bytes_total";
@@ -175,6 +175,11 @@ metric_set! {
         connection_memory: Gauge = "chronik_memory_used_bytes{budget=\"connections\"}";
         /// The maximum memory that connections may take, in bytes.
         connection_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"connections\"}";
+        /// The windows that this broker has granted to the leaders of its replicas, in bytes. They bound the records that
+        /// are on their way here, or not flushed yet.
+        granted_windows: Gauge = "chronik_replication_window_bytes{role=\"follower\"}";
+        /// The windows that followers have granted to this broker, in bytes.
+        send_windows: Gauge = "chronik_replication_window_bytes{role=\"leader\"}";
         /// The memory that fetch sessions and share sessions are charged, in bytes.
         session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";
         /// New share sessions are declined at this many bytes, and new fetch sessions at 7/8 of it.

@@ -15,13 +15,14 @@ mod send;
 mod suspects;
 mod tail;
 mod truncate;
+mod windows;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
-use cluster::peer::supported::Supported;
+use cluster::peer::supported::{GRANTS_WINDOWS, Supported};
 use cluster::peer::{Connection, Dialer};
 use config::broker::ReadPolicy;
 use futures_lite::future::or;
@@ -33,6 +34,7 @@ use super::logs::Logs;
 use super::replicas::Replicas;
 use super::streams::StreamToLeader;
 use super::streams::to_leader::StreamToLeaderKey;
+use super::streams::window_pool::WindowPool;
 
 pub(crate) use truncate::Truncation;
 
@@ -43,6 +45,7 @@ pub struct Followers {
     logs: Rc<Logs>,
     /// Replication streams from leaders on other brokers to followers on this shard.
     streams: RefCell<Vec<Rc<StreamToLeader>>>,
+    windows: RefCell<WindowPool<StreamToLeaderKey>>,
     truncations: truncate::Truncations,
     /// The highest number of any session that this shard has requested.
     highest_session: Cell<u32>,
@@ -53,7 +56,8 @@ pub struct Followers {
 impl Followers {
     pub(super) fn new(cx: Rc<Context>, dialer: Dialer, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Followers {
         let (streams, truncations, highest_session, arrived) = Default::default();
-        Followers { cx, dialer, replicas, logs, streams, truncations, highest_session, arrived }
+        let windows = RefCell::new(WindowPool::new(cx.config.window_bytes_max.unwrap_or(cx.memory.replicas)));
+        Followers { cx, dialer, replicas, logs, streams, windows, truncations, highest_session, arrived }
     }
 
     /// The stream on which `leader` replicates a partition; `None`: the address of its broker is not known.
@@ -117,13 +121,6 @@ impl Followers {
         let (image, streams) = (self.cx.image(), self.streams.borrow());
         streams.iter().any(|stream| stream.is_connected() && image.share_site(stream.key.leader, self.cx.me))
     }
-
-    /// Maximum number of bytes in flight to this shard on one stream: an equal share of the shard's memory for
-    /// replication. The shares allow for a stream from every other broker, since each may become a leader.
-    fn window_bytes(&self, image: &Image) -> u32 {
-        let streams = self.streams.borrow().len().max(image.brokers().len() - 1);
-        self.cx.memory.replication_window(streams)
-    }
 }
 
 /// Keeps a stream connected for as long as a partition is followed on it.
@@ -162,7 +159,7 @@ async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connecti
         purpose: Purpose::Replication {
             from_shard: followers.cx.id.0 as u32,
             to_shard: leader_shard,
-            window_bytes: Some(followers.window_bytes(&image)),
+            window_bytes: Some(followers.fixed_window_bytes(&image)),
             serves_reads: followers.cx.config.broker.read_policy() != ReadPolicy::None,
         },
         supports: Supported::OURS,
@@ -178,6 +175,9 @@ async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, 
     let Connection { reader, writer, version, .. } = connection;
     writer.set_buffers(-1, followers.cx.config.broker.replica_socket_receive_buffer_bytes);
     stream.on_connected(version);
+    if version >= GRANTS_WINDOWS {
+        followers.update_windows(|pool| pool.add(stream.key));
+    }
     followers.cx.view.changed.beat();
     tracing::debug!("{}: connected", stream.key);
     let sending = send::spawn(followers.clone(), stream.clone(), writer);
@@ -188,6 +188,7 @@ async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, 
         stream.suspect(followers.cx.rt.now());
     }
     stream.on_disconnected();
+    followers.update_windows(|pool| pool.remove(stream.key));
     sending.await;
     let table = &mut *followers.replicas.table_mut();
     for id in stream.partitions() {

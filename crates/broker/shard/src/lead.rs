@@ -1,8 +1,8 @@
 //! Replication to followers: what this shard's leaders send on replication streams, and what they receive.
 //!
 //! *Invariants*: there is no queue of batches. They are read from the log at each follower's position, so a slow
-//! follower costs only an entry in a list. The number of bytes sent but not yet acknowledged as flushed is limited per
-//! stream and per partition. For followers that are far behind, a separate task reads from the disk, and delays no
+//! follower costs only an entry in a list. The number of bytes sent but not yet acknowledged as flushed is limited by
+//! the window that the follower grants (`streams::send_window`). For followers that are far behind, a separate task reads from the disk, and delays no
 //! other follower.
 //! *Not here*: what a session request or an ack means (`replication::Leader`), the format of frames (`peer::replica`).
 //!
@@ -24,7 +24,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, Purpose};
-use cluster::peer::supported::Supported;
+use cluster::peer::supported::{GRANTS_WINDOWS, Supported};
 use model::{BrokerEpoch, BrokerId};
 use net::peer_frame::PeerFrameReader;
 use net::stream::Accepted;
@@ -34,7 +34,7 @@ use super::context::Context;
 use super::logs::Logs;
 use super::replicas::Replicas;
 use super::streams::StreamToFollower;
-use super::streams::to_follower::Window;
+use super::streams::send_window::SendWindow;
 
 pub(super) struct Leaders {
     cx: Rc<Context>,
@@ -87,8 +87,9 @@ impl Leaders {
         };
         let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
         write.set_buffers(self.cx.config.broker.replica_socket_receive_buffer_bytes, -1);
-        let window = Window::new(window_bytes, write.round_trip());
-        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, serves_reads));
+        let window = if version >= GRANTS_WINDOWS { SendWindow::granted() } else { SendWindow::fixed(window_bytes) };
+        let stream =
+            Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, write.round_trip(), serves_reads));
         self.streams.borrow_mut().push(stream.clone());
         self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
         self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));
@@ -103,10 +104,16 @@ impl Leaders {
     fn on_follower_stream_ended(&self, stream: &Rc<StreamToFollower>) {
         stream.end();
         self.streams.borrow_mut().retain(|other| !Rc::ptr_eq(other, stream));
+        self.show_windows();
         self.replicas.update(|table, effects| {
             stream.open_partitions().into_iter().for_each(|id| self.leave(table, stream, id, effects))
         });
         self.replicas.leader_timer_wake_up.notify();
+    }
+
+    fn show_windows(&self) {
+        let bytes = self.streams.borrow().iter().map(|stream| stream.window.borrow().granted_bytes()).sum();
+        self.cx.metrics.send_windows.set_size(bytes);
     }
 
     /// Ends the streams that a broker has opened with an earlier broker epoch.

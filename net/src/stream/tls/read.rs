@@ -56,6 +56,10 @@ impl TlsRead {
         self.transport.readable(1).await
     }
 
+    pub(in crate::stream) fn expect_bytes(&mut self) {
+        self.transport.expect_bytes();
+    }
+
     pub(in crate::stream) fn is_drained(&self) -> bool {
         self.transport.is_drained() && !self.shared.session.borrow().has_news()
     }

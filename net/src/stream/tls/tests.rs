@@ -158,6 +158,28 @@ fn a_reader_that_awaits_large_frames_gets_their_last_bytes_and_the_small_frames_
 }
 
 #[test]
+fn a_write_that_the_socket_takes_only_in_part_is_finished_from_a_copy() {
+    let data = pattern(500_000);
+    reactor::block_on(async {
+        for ((_read, mut write), (mut read, _write)) in [plain_pair(&Net::Ring, 0).await, pair().await] {
+            let mut count = 0;
+            let unsent = loop {
+                let unsent = write.begin_write(&[&data[..1000], &[], &data[1000..]]).unwrap();
+                count += 1;
+                if !unsent.0.is_empty() {
+                    break unsent;
+                }
+                write.finish_write(unsent).await.unwrap();
+            };
+            let (finished, got) = join(write.finish_write(unsent), read_up_to(&mut read, count * data.len())).await;
+            finished.unwrap();
+            assert!(got == data.repeat(count));
+            transfer(&mut write, &mut read, &[b"it goes on"]).await;
+        }
+    });
+}
+
+#[test]
 fn small_slices_are_gathered_into_full_records() {
     reactor::block_on(async {
         let ((_read, mut write), (read, _write)) = pair().await;

@@ -41,6 +41,12 @@ bugs! {
     "keep-drive-budget": broker.leak_drive_budget,
         Aim { features: &[TinySegments], strikes: &[Kill], tune: with_rare_faults },
         [DriveBudget];
+    "keep-large-window": broker.keep_large_window,
+        Aim { features: &[Cluster], strikes: &[Kill], tune: with_a_small_pool_of_windows },
+        [Windows];
+    "move-forgets-offsets": broker.move_forgets_offsets,
+        Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_connections_that_spread },
+        [ReaderEnds, Offsets];
     "reconnect-escapes-quota": broker.reconnect_escapes_quota,
         Aim { features: &[Tenant], strikes: &[Kill], tune: with_time_to_recover },
         [Quotas];

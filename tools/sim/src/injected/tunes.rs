@@ -298,6 +298,17 @@ pub(super) fn with_connections_that_move(mix: &mut Mix) {
     (mix.shards, mix.strike_pause_ms) = (3..=3, 8_000);
 }
 
+/// Every connection counts as heavy.
+pub(super) fn with_connections_that_spread(mix: &mut Mix) {
+    with_connections_that_move(mix);
+    mix.heavy_traffic_min = Some(1);
+}
+
+pub(super) fn with_a_small_pool_of_windows(mix: &mut Mix) {
+    with_time_to_recover(mix);
+    mix.window_bytes_max = Some(16 << 10);
+}
+
 /// A short run in which segments leave the disks as soon as they are uploaded.
 pub(super) fn tiering_eagerly(mix: &mut Mix) {
     (mix.faults_ms, mix.strike_pause_ms, mix.down_ms_max) = (5_000, 3_000, 200);

@@ -33,6 +33,12 @@ impl fmt::Display for Mix {
         if let Some(bytes) = self.fetched_bytes_max {
             write!(f, "\n  memory for fetched records: {bytes} bytes")?;
         }
+        if let Some(bytes) = self.window_bytes_max {
+            write!(f, "\n  pool for the windows of replication streams: {bytes} bytes")?;
+        }
+        if let Some(bytes) = self.heavy_traffic_min {
+            write!(f, "\n  connections are heavy from {bytes} bytes a second")?;
+        }
         if self.has_tiny_log_limits {
             write!(f, "\n  tiny limits for open files, indexes and abort entries")?;
         }

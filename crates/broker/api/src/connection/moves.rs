@@ -1,16 +1,21 @@
-//! Moves a connection to the shard whose partitions it mostly uses, so that its requests stop crossing cores.
+//! Moves a connection to another shard: to the one whose partitions it mostly uses, so that its requests stop crossing
+//! cores, or away from other heavy connections, so that they do not share a core while others idle.
 //!
 //! ```text
-//! a favourite for a second ─► has it room? ─► stop reading, answer all requests ─► acceptor ─► the other shard
+//! each second: a reason to move? ─► has the other shard room? ─► stop reading, answer all requests ─► acceptor ─► it
 //! ```
 //!
 //! *Invariants*: a connection moves only between two requests, when it holds nothing of a budget for requests. Its login,
-//! quotas, TLS state and received bytes go along, so the client notices nothing.
+//! quotas, fetch session, TLS state and received bytes go along, so the client notices nothing. A connection with a share
+//! session stays.
+//! *Not here*: which shard has room (`mesh::message::MoveQuestion`), which connections are heavy (`traffic`).
 //! *Why* the other shard must have room: the producers of one busy partition would otherwise decrypt and check all their
 //! batches on one core.
+//! *Why* a heavy connection asks a random shard: if most shards idle it finds one at once, no core needs the loads of all
+//! others, and the connections of a crowded shard do not all rush to the same one.
 //!
-//! A connection moves once it has sent three quarters of its calls to one other shard for a second. It stays if that
-//! shard is much busier or has a quarter more connections, or if the client uses fetch or share sessions.
+//! A connection's *favourite* is the shard to which it has sent three quarters of its calls for a second. A heavy
+//! connection leaves its favourite only if that shard's core is full.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -18,7 +23,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::FutureExt;
-use mesh::message::{ClientConnection, Core, CoreLoad};
+use mesh::message::{ClientConnection, Core, CoreLoad, Destination, MoveQuestion, MoveReason, spreads_traffic};
 use metrics::CloseReason;
 use model::{Monotonic, ShardId};
 use net::frame::{FrameReader, READ_BYTES_MIN};
@@ -26,24 +31,31 @@ use net::stream::{Accepted, WriteHalf};
 use runtime::Rt;
 use runtime::local::Budget;
 
+use super::traffic::{HEAVY_TRAFFIC_MIN, TrafficMeter};
 use super::{Connection, Connections};
 use crate::Carried;
 use crate::broker::Broker;
+use crate::records::fetch::CarriedFetchSession;
 
-/// How long a shard must be a connection's favourite.
-const FAVOURITE_TIME: Duration = Duration::from_secs(1);
+/// How often a connection measures its traffic, and considers a move.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 /// A shard's use of its core is measured over this time. It takes at most one connection meanwhile.
 const MEASURED_TIME: Duration = Duration::from_millis(20);
 /// Further questions to a shard are answered with no.
 const QUESTIONS_MAX: usize = 32;
+/// A core that is this busy counts as full. That is above the load up to which a shard attracts connections.
+const FULL_CORE: f64 = 0.9;
 
 /// What a connection brings from its former shard.
 pub(super) struct Moving {
     pub(super) session: Carried,
+    pub(super) fetch_session: Option<CarriedFetchSession>,
     /// Bytes of its next requests.
     pub(super) received: bytes::BytesMut,
     pub(super) opened: Monotonic,
     pub(super) from: ShardId,
+    /// It counts on the new shard at once, or other heavy connections would follow it there.
+    pub(super) heavy_traffic: usize,
 }
 
 /// The questions of other shards.
@@ -60,21 +72,25 @@ impl Questions {
 
 #[derive(Clone, Copy)]
 enum Stage {
-    StaysUntil(Monotonic),
+    Stays,
     Asking,
-    Leaves(ShardId),
+    Leaves(Destination),
 }
 
 /// How far one connection is with moving.
 pub(super) struct Departure {
     stage: Cell<Stage>,
+    pub(super) meter: TrafficMeter,
+    /// The traffic at the last review if that was heavy, and otherwise 0.
+    heavy_traffic: Cell<usize>,
     /// What the reader has left behind.
     frames: Cell<Option<Box<FrameReader>>>,
 }
 
 impl Departure {
     pub(super) fn new(now: Monotonic) -> Departure {
-        Departure { stage: Cell::new(Stage::StaysUntil(now.after(FAVOURITE_TIME))), frames: Cell::new(None) }
+        let (heavy_traffic, frames) = Default::default();
+        Departure { stage: Cell::new(Stage::Stays), meter: TrafficMeter::new(now), heavy_traffic, frames }
     }
 
     pub(super) fn keep(&self, frames: FrameReader) {
@@ -86,44 +102,80 @@ impl Connections {
     async fn load(&self, rt: &Rt) -> CoreLoad {
         let (begun, used) = (rt.now(), rt.cpu_time());
         rt.sleep(MEASURED_TIME).await;
-        CoreLoad { connections: self.count(), busy: (rt.cpu_time() - used).div_duration_f64(rt.now().since(begun)) }
+        let (now, connections) = (rt.now(), self.count());
+        let busy = (rt.cpu_time() - used).div_duration_f64(now.since(begun));
+        CoreLoad { connections, heavy_traffic: self.heavy.traffic(now), busy }
     }
 
-    pub(crate) async fn has_room(&self, rt: &Rt, other: CoreLoad) -> bool {
+    pub(crate) async fn has_room(&self, rt: &Rt, question: MoveQuestion) -> bool {
         let Some(_place) = self.questions.waiting.try_acquire(1) else { return false };
         let _turn = self.questions.turn.acquire(1).await;
-        self.load(rt).await.has_room_for_one_of(other) && self.count() < self.memory.connections && !self.closing.get()
+        question.suits(self.load(rt).await) && self.count() < self.memory.connections && !self.closing.get()
     }
 }
 
 /// Called after each request. Returns whether another shard has agreed to take the connection.
 pub(super) fn is_due(broker: &Rc<Broker>, connections: &Rc<Connections>, connection: &Rc<Connection>) -> bool {
-    let stage = &connection.departure.stage;
     let now = connection.session.last_progress();
-    match stage.get() {
-        Stage::StaysUntil(time) if now >= time => stage.set(Stage::StaysUntil(now.after(FAVOURITE_TIME))),
-        stage => return matches!(stage, Stage::Leaves(_)),
+    if let Some(traffic) = connection.departure.meter.take_after(REVIEW_INTERVAL, now) {
+        review(broker, connections, connection, traffic);
     }
-    if let Some(shard) = connection.session.affinity.take().filter(|shard| *shard != broker.shard.cx.id) {
-        let stays = stage.replace(Stage::Asking);
+    matches!(connection.departure.stage.get(), Stage::Leaves(_))
+}
+
+/// Reports the connection's traffic, and begins to look for another shard if there is a reason to.
+fn review(broker: &Rc<Broker>, connections: &Rc<Connections>, connection: &Rc<Connection>, traffic: usize) {
+    let Connection { session, departure, key, .. } = &**connection;
+    let now = session.last_progress();
+    let is_heavy = traffic >= broker.config.heavy_traffic_min.unwrap_or(HEAVY_TRAFFIC_MIN);
+    let heavy_traffic = if is_heavy { traffic } else { 0 };
+    departure.heavy_traffic.set(heavy_traffic);
+    connections.heavy.report(*key, heavy_traffic, now);
+    let favourite = session.affinity.take();
+    let is_crowded = is_heavy && broker.shards > 1 && spreads_traffic(traffic, connections.heavy.traffic(now), 0);
+    let has_reason = is_crowded || favourite.is_some_and(|shard| shard != broker.shard.cx.id);
+    if has_reason && matches!(departure.stage.get(), Stage::Stays) && !session.affinity.is_bound.get() {
+        departure.stage.set(Stage::Asking);
         let (asker, connections, connection) = (broker.clone(), connections.clone(), Rc::downgrade(connection));
         broker.rt.spawn(async move {
-            let has_room = asker.mesh.call(Core::Shard(shard), connections.load(&asker.rt).await).await == Ok(true);
+            let destination = find_destination(&asker, &connections, favourite, heavy_traffic).await;
             if let Some(connection) = connection.upgrade() {
-                connection.departure.stage.set(if has_room { Stage::Leaves(shard) } else { stays });
+                connection.departure.stage.set(destination.map_or(Stage::Stays, Stage::Leaves));
             }
         });
     }
-    false
+}
+
+async fn find_destination(
+    broker: &Broker,
+    connections: &Connections,
+    favourite: Option<ShardId>,
+    heavy_traffic: usize,
+) -> Option<Destination> {
+    let (own, from) = (broker.shard.cx.id, connections.load(&broker.rt).await);
+    let to_partitions =
+        favourite.filter(|shard| *shard != own).map(|shard| Destination { shard, reason: MoveReason::Partitions });
+    let may_spread = favourite != Some(own) || from.busy >= FULL_CORE;
+    let to_spread = (may_spread && spreads_traffic(heavy_traffic, from.heavy_traffic, 0)).then(|| {
+        let distance = 1 + broker.rt.random_u64() as usize % (broker.shards - 1);
+        Destination { shard: ShardId((own.0 + distance) % broker.shards), reason: MoveReason::Crowding }
+    });
+    for destination in to_partitions.into_iter().chain(to_spread) {
+        let question = MoveQuestion { reason: destination.reason, heavy_traffic, from };
+        if broker.mesh.call(Core::Shard(destination.shard), question).await == Ok(true) {
+            return Some(destination);
+        }
+    }
+    None
 }
 
 /// Waits until all requests are answered. Returns false if the connection stays after all: its client has left, or has
-/// opened a fetch or share session.
+/// opened a share session.
 pub(super) async fn drain(connection: &Connection, frames: &mut FrameReader) -> bool {
     let (answered, left) = (connection.responses.all_written(), frames.until_ended(READ_BYTES_MIN));
     let moves = or(answered.map(|()| true), left.map(|()| false)).await && !connection.session.affinity.is_bound.get();
     if !moves {
-        connection.departure.stage.set(Stage::StaysUntil(connection.session.last_progress().after(FAVOURITE_TIME)));
+        connection.departure.stage.set(Stage::Stays);
     }
     moves
 }
@@ -133,9 +185,9 @@ pub(super) fn pack(
     broker: &Broker,
     connection: Rc<Connection>,
     write: WriteHalf,
-) -> Option<(ShardId, ClientConnection)> {
+) -> Option<(Destination, ClientConnection)> {
     let frames = connection.departure.frames.take().filter(|_| !connection.is_close_counted.get());
-    let (Stage::Leaves(shard), Some(frames)) = (connection.departure.stage.get(), frames) else {
+    let (Stage::Leaves(destination), Some(frames)) = (connection.departure.stage.get(), frames) else {
         write.shutdown();
         return None;
     };
@@ -143,7 +195,7 @@ pub(super) fn pack(
     if client.is_none() {
         broker.metrics.connections_closed.of(CloseReason::InternalError).add(1);
     }
-    Some((shard, client?))
+    Some((destination, client?))
 }
 
 fn detach_from_shard(
@@ -152,27 +204,18 @@ fn detach_from_shard(
     frames: FrameReader,
     write: WriteHalf,
 ) -> Option<ClientConnection> {
-    let Connection { session, opened, .. } = Rc::into_inner(connection)?;
+    let Connection { session, opened, departure, .. } = Rc::into_inner(connection)?;
     let session = Rc::into_inner(session)?;
     let (read, received) = frames.into_parts();
     let accepted = Accepted::unbind(read, write).ok()?;
     let listener = session.listener;
-    let moving = Moving { session: session.carry(broker.config.injected), received, opened, from: broker.shard.cx.id };
+    let moving = Moving {
+        fetch_session: session.fetch_session.carry(broker.config.injected),
+        session: session.carry(broker.config.injected),
+        received,
+        opened,
+        from: broker.shard.cx.id,
+        heavy_traffic: departure.heavy_traffic.get(),
+    };
     Some(ClientConnection { accepted, listener, moving: Some(Box::new(moving)) })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_move_makes_no_shard_the_bottleneck() {
-        let load = |(connections, busy)| CoreLoad { connections, busy };
-        let moves = |from, to| load(to).has_room_for_one_of(load(from));
-        assert!(moves((1, 0.3), (1, 0.3)));
-        assert!(moves((16, 1.0), (16, 1.0)), "busy shards exchange connections, which relieves both");
-        assert!(!moves((1, 0.9), (0, 0.5)), "this producer needs two cores");
-        assert!(!moves((8, 0.2), (8, 0.9)));
-        assert!(!moves((8, 0.0), (12, 0.0)), "its load may rise later");
-    }
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use bytes::{Buf, Bytes};
 use futures_lite::future::or;
+use futures_util::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use mesh::meter;
 use net::frame::{FrameError, FrameReader};
@@ -14,6 +15,7 @@ use crate::Close;
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
 use crate::connection::{CloseCause, Connection, Connections, check_request_size, moves, quota};
+use crate::records::fetch::streak;
 use crate::session::client_id;
 
 /// Reads and dispatches requests until the client leaves, the connection fails or reading is stopped.
@@ -78,7 +80,11 @@ async fn read_one(
     if waits_for_cycles && frames.would_wait_for(1) {
         or(connection.responses.all_written(), broker.shard.dirs.until_open()).await;
     }
-    let Some(bytes) = frames.next_length().await? else {
+    let length = match connection.session.fetch_streak.is_on() && frames.would_wait_for(1) {
+        true => next_length_in_streak(broker, connection, frames).await?,
+        false => frames.next_length().await?,
+    };
+    let Some(bytes) = length else {
         connection.client_left.set(true);
         return Ok(false);
     };
@@ -88,7 +94,11 @@ async fn read_one(
     let by_memory = |is_produce| (connections.request_memory.request_bytes_max(is_produce), "the broker's memory");
     // A size that no request may have is refused without waiting for more bytes.
     check_request_size(broker, bytes, by_memory(true))?;
-    let is_produce = frames.peek(2).await?.get_i16() == ApiKey::Produce as i16;
+    let api_key = frames.peek(2).await?.get_i16();
+    if api_key != ApiKey::Fetch as i16 {
+        connection.session.fetch_streak.end();
+    }
+    let is_produce = api_key == ApiKey::Produce as i16;
     check_request_size(broker, bytes, by_memory(is_produce))?;
     if connection.session.throttle.may_apply(broker)
         && !quota::admit(broker, &connections.client_usage, connection, frames, bytes).await?
@@ -109,6 +119,7 @@ async fn read_one(
     connections.client_usage.attribute_usage_to(&broker.rt, session, client_id(&frame).unwrap_or_default());
     session.usage.count_request();
     connection.on_progress(&broker.rt);
+    connection.departure.meter.on_request(bytes);
     broker.metrics.bytes_in(bytes + 4);
     let checked = crate::check(broker, session, &frame)?;
     let of_shard = if is_produce {
@@ -126,4 +137,23 @@ async fn read_one(
     let held = RequestPermits { _of_connection: connection_permit, of_shard, concurrent_memory: None };
     connection.responses.push(InFlight { pending, held });
     Ok(true)
+}
+
+/// Reads the next request's length only when the consumer's current fetch is answered, and there are records for its next
+/// one. The socket is not watched until then, so both waits are short.
+async fn next_length_in_streak(
+    broker: &Broker,
+    connection: &Connection,
+    frames: &mut FrameReader,
+) -> Result<Option<usize>, FrameError> {
+    let (streak, gap) = (&connection.session.fetch_streak, || broker.rt.sleep(streak::GAP_MAX));
+    if or(connection.responses.all_written().map(|()| true), gap().map(|()| false)).await {
+        or(streak.until_next_records(), gap()).await;
+    }
+    frames.expect_bytes();
+    let if_not_there_yet = async {
+        streak.on_setback();
+        std::future::pending().await
+    };
+    or(frames.next_length(), if_not_there_yet).await
 }

@@ -119,6 +119,7 @@ impl<'a> Writer<'a> {
             connection.session.held.reads_slowly.set(broker.rt.now().since(begun) > limits::FETCH_MEMORY_WAIT);
         }
         broker.metrics.bytes_out(out.bytes);
+        connection.departure.meter.on_responses(out.bytes);
         connection.session.held.release();
         connection.responses.on_written(out.held.len());
         connection.on_progress(&broker.rt);

@@ -20,6 +20,7 @@ mod partitions;
 mod read;
 mod respond;
 mod session;
+pub(crate) mod streak;
 mod subscriptions;
 mod wave;
 mod wire;
@@ -29,12 +30,12 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use mesh::message::{Isolation, Location, Reader, ShardFetch};
 use model::{LeaderEpoch, Monotonic};
 
-use crate::broker::Stopping;
+use crate::broker::{Stopping, timeout};
 use crate::records::room;
 use crate::throttle::Metered;
 use crate::wire::response::{EncodedResponse, Response};
 use crate::{Close, RequestContext};
-pub(crate) use session::ConnectionFetchSessions;
+pub(crate) use session::{CarriedFetchSession, ConnectionFetchSessions};
 
 /// The parameters of a fetch that apply to all its partitions.
 struct Terms {
@@ -65,10 +66,20 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
         return response.with_session_id(session_id).into_encoded(broker, header);
     };
     let terms = Terms::of(context, &request, allowed_bytes);
+    let waits_long = timeout(request.max_wait_ms) >= streak::FETCH_WAIT_MIN && terms.bytes_min > 0;
+    let reads_before = session.subscriptions.read_count();
     drop(request);
-    let draft = gather::gather(context, &terms, &mut session).await.map_err(|Stopping| Close::Stopping)?;
+    let (draft, has_waited) =
+        gather::gather(context, &terms, &mut session).await.map_err(|Stopping| Close::Stopping)?;
     let bytes = respond::count_sent_records(context, &session.partitions, &draft);
     quota.inspect(|quota| _ = quota.charge(bytes));
+    let is_only_pushed = session.subscriptions.read_count() == reads_before && !session.partitions.has_slots_to_read();
+    if waits_long && bytes > 0 && is_only_pushed {
+        let next_records = session.subscriptions.feed.until_bytes_arrive(terms.bytes_min.min(terms.bytes_max));
+        context.session.fetch_streak.on_pushed_response(has_waited, next_records, broker.rt.now());
+    } else {
+        context.session.fetch_streak.end();
+    }
     let response = respond::encode(context, &mut session, draft);
     place.put_back(session);
     response

@@ -68,8 +68,8 @@ pub enum Purpose {
     Replication {
         from_shard: u32,
         to_shard: u32,
-        /// Maximum number of unflushed bytes that the follower can buffer. Older builds send `None`, which means no
-        /// limit.
+        /// The stream's window, if the connection's protocol version has no grants. The oldest builds send `None`,
+        /// which means no limit.
         window_bytes: Option<u32>,
         /// Whether the leader may send consumers to this follower.
         serves_reads: bool,

@@ -6,8 +6,6 @@
 //! leader epochs of batches (`frame`).
 //! *Not here*: length and CRC of a frame (`net::peer_frame`), what the entries mean (`model::replication`).
 //! *Why* many entries per frame: one system call and one wake-up cost more than a hundred small entries.
-//! *Why* no messages for flow control: the leader counts the bytes that are sent but unacknowledged, and pauses when
-//! there are too many.
 //!
 //! ```text
 //! entry   kind u8 | topic id, 16 bytes | partition i32 |, and then by kind, integers big-endian:
@@ -29,9 +27,13 @@
 //! 17 confirmed  session u32 | number u64 | high watermark i64, -1: none
 //! 18 producers  session u32 | length u32 | a producer snapshot
 //! 19 evict   offset i64, for a tiered partition (metadata level 9)
+//! 20 grant   number u32 | bytes u32
+//! 21 need    bytes u32
+//! 22 obeyed  number u32
 //! ```
-//! Followers send kinds 1 to 3, 7, 9 to 16 and 19, leaders the others. Every change of this format needs a new protocol
-//! version: see [`super::supported`].
+//! Followers send kinds 1 to 3, 7, 9 to 16, 19 and 20, leaders the others. Kinds 20 to 22 are about the stream's window,
+//! and have zeros for their partition. Every change of this format needs a new protocol version: see
+//! [`super::supported`].
 
 mod decode;
 mod encode;
@@ -44,7 +46,7 @@ pub use frame::{LeaderFrame, checksum};
 
 use bytes::Bytes;
 use model::replication::{
-    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets,
+    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets, WindowGrant,
 };
 use model::{LeaderEpoch, PartitionId};
 
@@ -71,6 +73,9 @@ const QUESTION: u8 = 16;
 const CONFIRMED: u8 = 17;
 const PRODUCERS: u8 = 18;
 const EVICT_BELOW: u8 = 19;
+const GRANT: u8 = 20;
+const NEED: u8 = 21;
+const OBEYED: u8 = 22;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -78,7 +83,7 @@ pub struct Entry {
     pub message: Message,
 }
 
-/// A message about one partition.
+/// A message about one partition, or about the stream's window.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// From the follower: asks for a session.
@@ -105,6 +110,12 @@ pub enum Message {
     Tombstones { session: u32, offsets: TombstoneOffsets },
     /// From the leader, before the session's data: what it remembers of the batches that it has deleted.
     Producers { session: u32, snapshot: Bytes },
+    /// From the follower: the stream's new window.
+    Grant(WindowGrant),
+    /// From the leader: the stream could use a window of this size.
+    Need { bytes: u32 },
+    /// From the leader: the bytes in flight fit this grant.
+    Obeyed { grant_number: u32 },
 }
 
 /// What a follower whose disk is at its limit asks of its leader.

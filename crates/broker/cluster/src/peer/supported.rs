@@ -17,6 +17,7 @@
 //! | 9 | the requests and fields of metadata level 10 |
 //! | 10 | leaders load and store the progress of share groups, and tell coordinators the offsets of their logs |
 //! | 11 | leaders tell coordinators where a share group begins |
+//! | 12 | followers grant the windows of replication streams |
 
 use model::level;
 
@@ -36,8 +37,10 @@ pub(crate) const TELLS_STATUS: u32 = 7;
 pub const TELLS_PRODUCERS: u32 = 7;
 /// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.
 pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
+/// The first protocol version in which followers grant the windows of replication streams.
+pub const GRANTS_WINDOWS: u32 = 12;
 
-const NEWEST_VERSION: u32 = 11;
+const NEWEST_VERSION: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

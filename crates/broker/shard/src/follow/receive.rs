@@ -119,7 +119,16 @@ impl Followers {
                 }
                 Ok(())
             }
+            Message::Need { bytes } => {
+                self.update_windows(|pool| pool.on_need(stream.key, bytes as usize, self.cx.rt.now()));
+                Ok(())
+            }
+            Message::Obeyed { grant_number } => {
+                self.update_windows(|pool| pool.on_obeyed(stream.key, grant_number));
+                Ok(())
+            }
             Message::Open(_)
+            | Message::Grant(_)
             | Message::Read { .. }
             | Message::Ack(_)
             | Message::Deleted(_)

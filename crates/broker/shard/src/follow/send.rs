@@ -1,5 +1,5 @@
-//! Sends frames to a leader's shard: session requests, acks and messages that close sessions. One frame covers many
-//! partitions.
+//! Sends frames to a leader's shard: session requests, acks, grants of the window, and messages that close sessions.
+//! One frame covers many partitions.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -63,6 +63,7 @@ impl Followers {
         let mut to_truncate = Vec::new();
         {
             let table = &mut *self.replicas.table_mut();
+            outbox.grant.into_iter().for_each(|grant| frame.grant(grant));
             outbox.to_leave.into_iter().for_each(|id| frame.leave(id));
             // A partition may be listed twice, but is opened only once: if its log must be truncated first, a second
             // request would not wait for that.

@@ -60,7 +60,7 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
             held_until = leaders.spend(stream.broker, bytes).await;
         }
         window = dir.catch_up_chunks(window, is_urgent);
-        let travelling = stream.window.travelling_chunks;
+        let travelling = stream.travelling_chunks;
         // A follower may ignore one partition for seconds, and the others must not wait for that.
         let deadline = leaders.cx.rt.now().after(limits::CATCH_UP_ACK_MAX);
         for (id, session, end_offset) in in_flight.drain(..in_flight.len().saturating_sub(window - 1 + travelling)) {

@@ -1,4 +1,4 @@
-//! Receives what followers send on a stream: session requests, acks, and messages that close sessions.
+//! Receives what followers send on a stream: session requests, acks, grants of the window, and messages that close sessions.
 //!
 //! *Invariants*: all entries of a frame are applied first; their effects (acknowledgements, proposals) are executed
 //! after that.
@@ -81,6 +81,13 @@ impl Leaders {
                 }
             }
             Message::Read { session, notice } => stream.on_read_notice(id, session, notice, self.cx.rt.now()),
+            Message::Grant(mut grant) => {
+                if self.cx.config.injected.keep_large_window {
+                    grant.bytes = grant.bytes.max(stream.window.borrow().granted_bytes() as u32);
+                }
+                stream.on_grant(grant);
+                self.show_windows();
+            }
             Message::Leave => {
                 stream.remove_partition(id);
                 self.leave(table, stream, id, effects);
@@ -90,6 +97,8 @@ impl Leaders {
             | Message::Closed { .. }
             | Message::Tombstones { .. }
             | Message::Producers { .. }
+            | Message::Need { .. }
+            | Message::Obeyed { .. }
             | Message::Confirmed { .. } => {
                 return Err(Fault::NoFollower);
             }

@@ -3,13 +3,14 @@
 //! *Invariants*: each frame is one write, straight from the logs' memory; only what the socket does not take at once is
 //! copied. Batches are read only when there is room for them, in the frame and in the stream's window.
 
+use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use cluster::peer::replica::{DataHead, EntryWriter, LeaderFrame};
 use model::PartitionId;
 use net::peer_frame;
-use net::stream::WriteHalf;
+use net::stream::{Unsent, WriteHalf};
 use smallvec::SmallVec;
 use storage::log::{Log, ReadDone};
 
@@ -23,46 +24,55 @@ type DiskChunk = (PartitionId, u32, ReadDone);
 
 /// Sends for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
-    let (mut entries, mut unsent) = (EntryWriter::default(), Vec::new());
+    let mut entries = EntryWriter::default();
     while !stream.is_over.get() {
         stream.until_frame_is_due(&leaders.cx.rt).await;
         // Yield, so that batches that other tasks are about to append go into the same write.
         leaders.cx.rt.yield_now().await;
-        while !stream.is_over.get() && leaders.send_frame(&stream, &mut entries, &mut writer, &mut unsent) {
-            entries.clear(limits::REPLICA_FRAME_BYTES);
-            if let Err(error) = writer.write_all_vectored(&[&unsent]).await {
-                tracing::info!("replication to broker {} ended: {error}", stream.broker.0);
-                stream.end();
-            }
-            unsent.clear();
+        if let Err(error) = leaders.send_frames(&stream, &mut entries, &mut writer).await {
+            tracing::info!("replication to broker {} ended: {error}", stream.broker.0);
+            stream.end();
         }
-        unsent = Vec::new();
     }
     writer.shutdown();
 }
 
 impl Leaders {
-    /// Begins to send the next frame, and leaves the rest of it in `unsent`. Returns whether there was one.
-    fn send_frame(
+    /// Sends frames until there is nothing left to send.
+    async fn send_frames(
         &self,
         stream: &StreamToFollower,
         entries: &mut EntryWriter,
         writer: &mut WriteHalf,
-        unsent: &mut Vec<u8>,
-    ) -> bool {
-        let (table, from_disk) = (self.replicas.table(), stream.state.borrow_mut().disk_chunk.take());
+    ) -> io::Result<()> {
+        while !stream.is_over.get()
+            && let Some(unsent) = self.begin_frame(stream, entries, writer)?
+        {
+            entries.clear(limits::REPLICA_FRAME_BYTES);
+            writer.finish_write(unsent).await?;
+        }
+        Ok(())
+    }
+
+    /// Begins to send the next frame, if there is one.
+    fn begin_frame(
+        &self,
+        stream: &StreamToFollower,
+        entries: &mut EntryWriter,
+        writer: &mut WriteHalf,
+    ) -> io::Result<Option<Unsent>> {
+        let table = self.replicas.table();
         // A frame takes runs of whole batches, but pages end anywhere.
-        let from_disk = from_disk.map(|chunk| (chunk.2.records.joined(), chunk));
+        let from_disk = stream.take_disk_chunk().map(|chunk| (chunk.2.records.joined(), chunk));
         let mut frame = LeaderFrame::new(entries);
         self.fill_frame(stream, &table, from_disk.as_ref(), &mut frame);
         if frame.bytes() == 0 {
-            return false;
+            return Ok(None);
         }
         let header = peer_frame::header_with(frame.bytes(), frame.checksum(stream.version));
         let pieces: SmallVec<[&[u8]; 16]> = [&header[..]].into_iter().chain(frame.pieces()).collect();
-        writer.write_or_copy(&pieces, unsent);
         self.cx.metrics.replicated_out(frame.bytes());
-        true
+        writer.begin_write(&pieces).map(Some)
     }
 
     /// Fills `frame` with what can be sent now, up to its size limit.
@@ -73,7 +83,9 @@ impl Leaders {
         from_disk: Option<&'a (Bytes, DiskChunk)>,
         frame: &mut LeaderFrame<'a>,
     ) {
-        let state = &mut *stream.state.borrow_mut();
+        let (state, window) = (&mut *stream.state.borrow_mut(), &mut *stream.window.borrow_mut());
+        let in_flight_before = state.in_flight_bytes;
+        window.take_obeyed(in_flight_before).into_iter().for_each(|grant_number| frame.entries.obeyed(grant_number));
         add_notices(state, table, frame.entries);
         if state.notices.is_empty() {
             stream.wake_receiver.notify();
@@ -81,13 +93,14 @@ impl Leaders {
         if let Some(chunk) = from_disk {
             add_disk_chunk(stream, state, table, chunk, frame);
         }
+        // The chunk does not count in this frame, or a follower that catches up could take all room that acks make.
+        let chunk_bytes = state.in_flight_bytes - in_flight_before;
         while frame.bytes() < limits::REPLICA_FRAME_BYTES
-            && state.in_flight_bytes < stream.window.stream_bytes
+            && let room @ 1.. = window.room(state.in_flight_bytes - chunk_bytes)
             && let Some((id, cursor)) = state.next_ready()
         {
-            match led(table, id, &cursor)
-                .map(|(log, leading)| self.add_batches(id, &cursor, (log, leading), stream, frame))
-            {
+            let room = room.min(window.partition_room(cursor.in_flight_bytes));
+            match led(table, id, &cursor).map(|led| self.add_batches((id, &cursor), led, stream, room, frame)) {
                 Some(Added::Batches { next_offset, bytes, is_all }) => {
                     state.on_sent(id, next_offset, bytes);
                     if !is_all {
@@ -101,6 +114,11 @@ impl Leaders {
                 }
             }
         }
+        if state.in_flight_bytes > in_flight_before
+            && let Some(bytes) = window.on_sent(state.in_flight_bytes, self.cx.rt.now())
+        {
+            frame.entries.need(bytes);
+        }
         while frame.bytes() < limits::REPLICA_FRAME_BYTES
             && let Some((id, cursor)) = state.next_moved()
         {
@@ -112,14 +130,14 @@ impl Leaders {
 
     fn add_batches<'a>(
         &self,
-        id: PartitionId,
-        cursor: &Cursor,
+        (id, cursor): (PartitionId, &Cursor),
         (log, leading): (&'a Log, &Leading),
         stream: &StreamToFollower,
+        window_room: usize,
         frame: &mut LeaderFrame<'a>,
     ) -> Added {
         let end_offset = leading.end_for(stream.broker);
-        if cursor.next_offset >= end_offset || cursor.in_flight_bytes >= stream.window.partition_bytes {
+        if cursor.next_offset >= end_offset || window_room == 0 {
             return Added::Nothing;
         }
         let urgency = self.urgency(id, leading, stream.broker);
@@ -128,7 +146,7 @@ impl Leaders {
         }
         let before = frame.bytes();
         let room = limits::REPLICA_FRAME_BYTES - before;
-        let bytes_max = room.min(limits::REPLICA_READ_BYTES);
+        let bytes_max = room.min(window_room).min(limits::REPLICA_READ_BYTES);
         let (runs, next_offset) = log.read_memory(cursor.next_offset, end_offset, bytes_max);
         frame.data(id, &header(cursor, leading), &runs);
         let bytes = frame.bytes() - before;

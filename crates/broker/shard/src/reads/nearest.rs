@@ -1,8 +1,7 @@
 //! Decides which replica a consumer with a rack reads from (KIP-392).
 //!
-//! *Invariants*: a leader names only a follower that is nearer to the consumer than it is, that is current, and that has the consumer's listener.
-//! A
-//! follower names only its leader. Only a leader says that an offset is out of range.
+//! *Invariants*: a leader names only a follower that is nearer to the consumer than it is, that is current, and that has
+//! the consumer's listener. A follower names only its leader. Only a leader says that an offset is out of range.
 //! *Why* a follower names its leader, where Kafka returns an error: franz-go stays with the follower after an error, and
 //! sarama passes OFFSET_NOT_AVAILABLE on to the application. All clients follow a preferred replica.
 //!
@@ -46,7 +45,7 @@ impl Reads {
         distance(&self.cx.view.borrow_image(), rack, self.cx.me) < Distance::Far
     }
 
-    /// The follower that should serve a read in this leader's place.
+    /// The follower that should serve a read in this leader's place. It gets the high watermark now.
     pub(super) fn nearer_follower(
         &self,
         leading: &Leading,
@@ -68,7 +67,9 @@ impl Reads {
         let nearer = reachable.map(|broker| (distance(&image, rack, broker), broker)).filter(|(to, _)| *to < own);
         // The order of the replicas differs from one partition to the next, which spreads the consumers.
         let place = |broker| image.partition(id).and_then(|it| it.replicas.iter().position(|other| *other == broker));
-        nearer.min_by_key(|(to, broker)| (*to, place(*broker))).map(|(_, broker)| broker)
+        let (_, nearest) = nearer.min_by_key(|(to, broker)| (*to, place(*broker)))?;
+        leading.streams.iter().filter(|stream| stream.broker == nearest).for_each(|stream| stream.on_reader_sent());
+        Some(nearest)
     }
 
     /// Whether a follower has reached the offset, or is about to.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use mesh::feed::{FeedSender, PushReport};
+use mesh::feed::{DeliveriesAhead, FeedSender, PushReport};
 use mesh::message::{
     FetchOutcome, FetchPart, Fetched, Reader, ShardFetch, Slot, Subscribe, Subscriber, SubscriptionId, Unsubscribe,
 };
@@ -52,6 +52,7 @@ struct PartitionSubscription {
     /// on their way to the session may have been deleted.
     log_start_offset: i64,
     ticket: FetchTicket,
+    deliveries_ahead: DeliveriesAhead,
     /// The follower's list of waiters that has this subscription, if a follower serves it.
     follower_readers: Option<Rc<FollowerReaders>>,
 }
@@ -141,7 +142,8 @@ impl FetchSubscriptions {
     }
 
     /// Sends a session the report that it expects: the new records of its woken subscriptions. `read` returns a
-    /// partition's new records if it can do so without waiting. Otherwise the subscription ends.
+    /// partition's new records if it can do so without waiting. Otherwise the subscription ends, as it does
+    /// when the consumer stays away.
     pub(crate) fn report_changes(
         &self,
         to: Subscriber,
@@ -157,6 +159,7 @@ impl FetchSubscriptions {
                 // Register the subscription with the replica again, because the replica may have been reopened, or the
                 // follower may have a new replication session.
                 let is_delivered = self.register_with_replica(subscription, &woken, &session.reader)
+                    && woken.feed.wants_delivery(&mut subscription.deliveries_ahead)
                     && read(subscription.part, &session.reader, &woken.feed).is_some_and(|fetched| {
                         subscription.part.offset = fetched.next_offset;
                         fetched.log_start_offset == subscription.log_start_offset
@@ -191,6 +194,7 @@ impl FetchSubscriptions {
             part,
             log_start_offset: fetched.log_start_offset,
             ticket,
+            deliveries_ahead: DeliveriesAhead::default(),
             follower_readers: None,
         };
         if !self.register_with_replica(&mut subscription, &session.woken, &session.reader)

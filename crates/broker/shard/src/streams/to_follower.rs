@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use cluster::peer::supported::{TELLS_PRODUCERS, TELLS_TOMBSTONES};
 use futures_lite::future::or;
-use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets};
+use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets, WindowGrant};
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use runtime::Rt;
 use runtime::local::Notify;
 use storage::log::ReadDone;
 
+use super::send_window::SendWindow;
 use crate::Map;
 
 pub(crate) struct StreamToFollower {
@@ -24,7 +25,9 @@ pub(crate) struct StreamToFollower {
     /// The broker epoch of the follower's broker, from the stream's hello.
     pub(crate) broker_epoch: BrokerEpoch,
     pub(crate) version: u32,
-    pub(crate) window: Window,
+    pub(crate) window: RefCell<SendWindow>,
+    /// How many chunks of a follower that catches up are on the wire, and not yet waiting for its disk.
+    pub(crate) travelling_chunks: usize,
     serves_reads: bool,
     pub(crate) state: RefCell<State>,
     /// Wakes the sender: there is something to send, or the stream has ended.
@@ -41,25 +44,6 @@ pub(crate) struct StreamToFollower {
     pub(crate) is_over: Cell<bool>,
     /// Tells the sending task that a new high watermark or log start waits to be sent.
     offsets_moved: Notify,
-}
-
-/// The limits on bytes sent but not yet acknowledged. A follower with little memory sends a lower limit in its hello.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Window {
-    pub(crate) stream_bytes: usize,
-    /// Less than `stream_bytes`, so that one partition does not keep the others waiting.
-    pub(crate) partition_bytes: usize,
-    /// How many chunks of a follower that catches up are on the wire, and not yet waiting for its disk.
-    pub(crate) travelling_chunks: usize,
-}
-
-impl Window {
-    pub(crate) fn new(follower_holds: Option<u32>, round_trip: Duration) -> Window {
-        let bytes = follower_holds.map_or(limits::REPLICA_WINDOW_BYTES_MAX, |bytes| bytes as usize);
-        let stream_bytes = bytes.clamp(limits::REPLICA_WINDOW_BYTES_MIN, limits::REPLICA_WINDOW_BYTES_MAX);
-        let travelling_chunks = round_trip.div_duration_f32(limits::ROUND_TRIP_PER_CHUNK) as usize;
-        Window { stream_bytes, partition_bytes: stream_bytes / 2, travelling_chunks }
-    }
 }
 
 #[derive(Default)]
@@ -139,14 +123,16 @@ impl StreamToFollower {
         broker: BrokerId,
         broker_epoch: BrokerEpoch,
         version: u32,
-        window: Window,
+        window: SendWindow,
+        round_trip: Duration,
         serves_reads: bool,
     ) -> StreamToFollower {
         StreamToFollower {
             broker,
             broker_epoch,
             version,
-            window,
+            window: RefCell::new(window),
+            travelling_chunks: round_trip.div_duration_f32(limits::ROUND_TRIP_PER_CHUNK) as usize,
             serves_reads,
             state: RefCell::default(),
             wake_sender: Notify::default(),
@@ -196,6 +182,11 @@ impl StreamToFollower {
                 self.wake_confirmer.notify();
             }
         }
+    }
+
+    /// A consumer is on its way to the follower, whose first answer must not have an old high watermark.
+    pub(crate) fn on_reader_sent(&self) {
+        self.wake_sender.notify();
     }
 
     /// Whether the follower takes consumers of this partition.
@@ -284,12 +275,27 @@ impl StreamToFollower {
         let Some(progress) = state.progress_in_session(id, session) else { return };
         let is_behind = progress.cursor.next_offset < log_end;
         let bytes = progress.on_ack(flushed_end_offset);
-        let was_full = state.in_flight_bytes >= self.window.stream_bytes;
+        let was_full = self.window.borrow().room(state.in_flight_bytes) == 0;
         state.in_flight_bytes -= bytes;
         self.acked.notify();
         if is_behind && state.make_ready(id) || was_full {
             self.wake_sender.notify();
         }
+    }
+
+    /// The records that were read from the disk, if the window has room for them.
+    pub(crate) fn take_disk_chunk(&self) -> Option<(PartitionId, u32, ReadDone)> {
+        let state = &mut *self.state.borrow_mut();
+        state.disk_chunk.take_if(|_| self.window.borrow().room(state.in_flight_bytes) > 0)
+    }
+
+    /// The follower has changed the window. The partitions that the old window held back may go on.
+    pub(crate) fn on_grant(&self, grant: WindowGrant) {
+        let (state, window) = (&mut *self.state.borrow_mut(), &mut *self.window.borrow_mut());
+        let held_back = state.open.iter().filter(|(_, it)| window.partition_room(it.cursor.in_flight_bytes) == 0);
+        Vec::from_iter(held_back.map(|(id, _)| *id)).into_iter().for_each(|id| _ = state.make_ready(id));
+        window.on_grant(grant);
+        self.wake_sender.notify();
     }
 
     /// Waits until the follower has acknowledged the records below `end_offset`. If the session ends meanwhile, this
@@ -457,7 +463,7 @@ mod tests {
     fn wait_after(events: fn(&StreamToFollower)) -> Option<Duration> {
         let runtime = SimRuntime::new(0);
         let (_, rt) = runtime.new_executor("leader");
-        let stream = StreamToFollower::new(BrokerId(2), BrokerEpoch(1), 0, Window::new(None, Duration::ZERO), true);
+        let stream = StreamToFollower::new(BrokerId(2), BrokerEpoch(1), 0, SendWindow::granted(), Duration::ZERO, true);
         let cursor = Cursor { session: 1, leader_epoch: LeaderEpoch(0), next_offset: 0, in_flight_bytes: 0 };
         stream.on_answer(ID, Some(cursor), 1, SessionAnswer::Agreed);
         send(&stream);
@@ -478,6 +484,11 @@ mod tests {
     fn offsets_wait_for_a_frame_unless_a_client_waits_for_them() {
         assert_eq!(wait_after(|stream| stream.on_offsets_moved(ID, false)), Some(limits::HIGH_WATERMARK_DELAY_MAX));
         assert_eq!(wait_after(|stream| stream.on_offsets_moved(ID, true)), Some(Duration::ZERO));
+        let after_a_redirect = wait_after(|stream| {
+            stream.on_offsets_moved(ID, false);
+            stream.on_reader_sent();
+        });
+        assert_eq!(after_a_redirect, Some(Duration::ZERO));
         let with_new_reader = wait_after(|stream| {
             stream.on_offsets_moved(ID, false);
             stream.on_read_notice(ID, 1, ReadNotice::HasReaders, Monotonic(0));
@@ -488,18 +499,5 @@ mod tests {
             send(stream);
         });
         assert_eq!(after_a_frame, None);
-    }
-
-    #[test]
-    fn the_window_that_a_follower_requests_is_bounded() {
-        let window = |follower_holds| {
-            let Window { stream_bytes, partition_bytes, .. } = Window::new(follower_holds, Duration::ZERO);
-            (stream_bytes >> 10, partition_bytes >> 10)
-        };
-        assert_eq!(window(None), (16 << 10, 8 << 10), "an earlier release does not say it");
-        assert_eq!(
-            [0, 2 << 20, u32::MAX].map(|bytes| window(Some(bytes))),
-            [(512, 256), (2048, 1024), (16 << 10, 8 << 10)]
-        );
     }
 }

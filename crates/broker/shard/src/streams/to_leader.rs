@@ -11,12 +11,12 @@ use std::fmt;
 
 use cluster::peer::replica::Remedy;
 use cluster::peer::supported::{TELLS_FULL, TELLS_LOG_START, TELLS_READS};
-use model::replication::{ReadNotice, ReplicaLogStart};
+use model::replication::{ReadNotice, ReplicaLogStart, WindowGrant};
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
 use runtime::local::Notify;
 
 /// Identifies a stream by the leader's broker and shard. There is one stream for each shard of each leader.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct StreamToLeaderKey {
     pub(crate) leader: BrokerId,
     pub(crate) leader_shard: u32,
@@ -62,6 +62,8 @@ struct State {
 /// The partitions for which a message must be sent, by kind of message. They are sent in this order.
 #[derive(Default)]
 pub(crate) struct Outbox {
+    /// The latest grant of the stream's window.
+    pub(crate) grant: Option<WindowGrant>,
     pub(crate) to_leave: Vec<PartitionId>,
     pub(crate) to_open: Vec<PartitionId>,
     pub(crate) flushed: Vec<PartitionId>,
@@ -191,6 +193,11 @@ impl StreamToLeader {
         self.wake_sender.notify();
     }
 
+    pub(crate) fn queue_grant(&self, grant: WindowGrant) {
+        self.state.borrow_mut().outbox.grant = Some(grant);
+        self.wake_sender.notify();
+    }
+
     pub(crate) fn take_outbox(&self) -> Outbox {
         std::mem::take(&mut self.state.borrow_mut().outbox)
     }
@@ -206,6 +213,7 @@ impl StreamToLeader {
         self.version.set(version);
         self.suspected_until.set(None);
         let state = &mut *self.state.borrow_mut();
+        state.outbox.grant = None;
         state.outbox.to_leave.clear();
         state.outbox.deleted.clear();
         state.outbox.reads.clear();

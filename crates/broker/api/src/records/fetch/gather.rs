@@ -33,17 +33,19 @@ pub(super) struct RecordGatherer<'a> {
     pub(super) up_to_date_partitions: Option<BTreeSet<PartitionId>>,
 }
 
+/// Also returns whether the fetch has waited for records.
 pub(super) async fn gather(
     context: &RequestContext,
     terms: &Terms,
     session: &mut FetchSession,
-) -> Result<ResponseDraft, Stopping> {
+) -> Result<(ResponseDraft, bool), Stopping> {
     let FetchSession { partitions, subscriptions, .. } = session;
     if terms.is_safe {
         // Under the read policy `safe`, a replica must confirm that it is up to date for every fetch, even if it has no
         // new records. So ask the shards for all partitions, instead of relying on pushed records.
         partitions.mark_all_for_read();
     }
+    subscriptions.feed.set_fetching(true);
     let mut gatherer = RecordGatherer {
         context,
         terms,
@@ -52,16 +54,19 @@ pub(super) async fn gather(
         draft: ResponseDraft::default(),
         up_to_date_partitions: None,
     };
+    let mut has_waited = false;
     loop {
         gatherer.gather_available_records().await?;
         let Some(bytes_to_wait_for) = gatherer.bytes_to_wait_for() else { break };
+        has_waited = true;
         if gatherer.wait_for_bytes(bytes_to_wait_for).await.is_none() {
             break;
         }
     }
+    gatherer.subscriptions.feed.set_fetching(false);
     gatherer.recheck_acls();
     gatherer.mark_partitions_to_reread();
-    Ok(gatherer.draft)
+    Ok((gatherer.draft, has_waited))
 }
 
 impl RecordGatherer<'_> {

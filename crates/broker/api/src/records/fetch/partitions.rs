@@ -113,6 +113,16 @@ impl PartitionRequest {
         }
     }
 
+    fn to_wire(self, index: i32) -> FetchPartition {
+        let number = |epoch: Option<LeaderEpoch>| epoch.map_or(-1, |epoch| epoch.0);
+        FetchPartition::default()
+            .with_partition(index)
+            .with_fetch_offset(self.offset)
+            .with_partition_max_bytes(self.bytes_max as i32)
+            .with_current_leader_epoch(number(self.current_leader_epoch))
+            .with_last_fetched_epoch(number(self.last_fetched_epoch))
+    }
+
     /// Whether the partition's replica must validate this request's leader epochs, although it has validated those of
     /// the `earlier` request.
     fn needs_epoch_check_after(self, earlier: PartitionRequest) -> bool {
@@ -144,6 +154,15 @@ impl SessionPartitions {
 
     pub(super) fn ids(&self) -> impl Iterator<Item = PartitionId> {
         self.entries.iter().filter_map(|(_, entry)| Some(entry.read_location?.1))
+    }
+
+    /// The topics of a request that would give a new session these partitions.
+    pub(super) fn as_full_request(&self) -> Vec<FetchTopic> {
+        let topics = self.slots_by_topic.iter().map(|(key, slots)| {
+            let partitions = slots.iter().map(|(index, slot)| self[*slot].wanted.to_wire(*index));
+            FetchTopic::default().with_topic_id(key.0).with_topic(key.1.clone()).with_partitions(partitions.collect())
+        });
+        topics.collect()
     }
 
     /// Adds or updates the partitions of a request.

@@ -21,6 +21,8 @@ use std::rc::Rc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::fetch_request::FetchTopic;
+use model::injected::InjectedFaults;
 
 use super::partitions::{SessionPartitions, SessionSize};
 use super::subscriptions::PushSubscriptions;
@@ -51,7 +53,32 @@ pub(super) struct FetchSession {
     memory: Option<SessionMemory>,
 }
 
+/// An explicit session on its way to another shard. It has no subscriptions, so the next fetch reads all partitions.
+pub(crate) struct CarriedFetchSession {
+    id: i32,
+    epoch: i32,
+    uses_topic_ids: bool,
+    topics: Vec<FetchTopic>,
+}
+
 impl ConnectionFetchSessions {
+    /// Ends the explicit session on this shard, and returns what the client relies on.
+    pub(crate) fn carry(&self, injected: InjectedFaults) -> Option<CarriedFetchSession> {
+        let FetchSession { id, epoch, uses_topic_ids, partitions, .. } = *self.explicit.take()?;
+        let mut topics = partitions.as_full_request();
+        if injected.move_forgets_offsets {
+            topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|partition| partition.fetch_offset = 0);
+        }
+        Some(CarriedFetchSession { id, epoch, uses_topic_ids, topics })
+    }
+
+    /// Continues a session from another shard. If this shard's budget has no room, the client must send a full fetch.
+    pub(crate) fn resume(&self, broker: &Rc<Broker>, carried: CarriedFetchSession) {
+        let CarriedFetchSession { id, epoch, uses_topic_ids, topics } = carried;
+        let session = FetchSession::open(broker, &topics, uses_topic_ids);
+        self.explicit.set(session.map(|session| Box::new(FetchSession { id, epoch, ..*session })));
+    }
+
     /// Removes the request's fetch session from this holder, or creates a session, and applies the request's partitions
     /// to it. The caller returns it with [`Self::put_back`].
     pub(super) fn take_for(
@@ -68,7 +95,8 @@ impl ConnectionFetchSessions {
             }
             FIRST_EPOCH => {
                 drop(known);
-                FetchSession::open(&context.broker, request, uses_topic_ids).inspect(|_| self.implicit.set(None))
+                FetchSession::open(&context.broker, &request.topics, uses_topic_ids)
+                    .inspect(|_| self.implicit.set(None))
             }
             _ => {
                 let mut session = known.ok_or(ResponseError::FetchSessionIdNotFound)?;
@@ -80,7 +108,6 @@ impl ConnectionFetchSessions {
                 Some(session).filter(|session| !session.partitions.is_empty())
             }
         };
-        context.session.affinity.is_bound.update(|is_bound| is_bound || explicit.is_some());
         Ok(explicit.unwrap_or_else(|| self.take_implicit(context, request, uses_topic_ids)))
     }
 
@@ -129,14 +156,14 @@ impl FetchSession {
         })
     }
 
-    /// Opens a session that the client has asked for (KIP-227). Returns `None` if the request has no partitions, or if
+    /// Opens a session that the client has asked for (KIP-227). Returns `None` if there are no partitions, or if
     /// the memory budget has no room for them.
-    fn open(broker: &Rc<Broker>, request: &FetchRequest, uses_topic_ids: bool) -> Option<Box<FetchSession>> {
-        let size = Some(SessionSize::of(&request.topics)).filter(|size| !size.is_empty())?;
+    fn open(broker: &Rc<Broker>, topics: &[FetchTopic], uses_topic_ids: bool) -> Option<Box<FetchSession>> {
+        let size = Some(SessionSize::of(topics)).filter(|size| !size.is_empty())?;
         let memory = broker.fetch_sessions.admit(SessionKind::Fetch, size.memory_bytes(broker.shards))?;
         let id = i32::try_from(broker.rt.random_u64() >> 33).unwrap_or(0).max(1);
         let mut session = FetchSession::new(broker, id, uses_topic_ids, Some(memory));
-        session.partitions.update(&request.topics);
+        session.partitions.update(topics);
         Some(session)
     }
 

@@ -88,6 +88,11 @@ impl PushSubscriptions {
         self.shrink_credit_at = now.after(CREDIT_SHRINK_DELAY);
     }
 
+    /// How many reads the session has asked of the shards.
+    pub(super) fn read_count(&self) -> u64 {
+        self.last_read_number
+    }
+
     /// Builds the field of a read request that asks `shard` to push later records of the partitions in `slots`.
     pub(super) fn build_subscribe(&mut self, shard: ShardId, slots: SmallVec<[Slot; 2]>) -> Subscribe {
         self.subscribed_shards.insert(shard);

@@ -2,15 +2,15 @@
 
 use bytes::{Buf, Bytes};
 use model::replication::{
-    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets,
+    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets, WindowGrant,
 };
 use model::{LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 use uuid::Uuid;
 
 use super::{
-    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, DataEntry, EVICT_BELOW, Entry, FULL, HAS_READERS,
-    LEAVE, Message, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES,
-    UNREADABLE,
+    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, DataEntry, EVICT_BELOW, Entry, FULL, GRANT,
+    HAS_READERS, LEAVE, Message, NEED, OBEYED, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION,
+    Remedy, TOMBSTONES, UNREADABLE,
 };
 
 /// A frame that does not consist of valid entries. The caller must close the stream.
@@ -103,6 +103,9 @@ impl Entries {
                 },
             },
             PRODUCERS => Message::Producers { session: body.try_get_u32()?, snapshot: records(body)? },
+            GRANT => Message::Grant(WindowGrant { number: body.try_get_u32()?, bytes: body.try_get_u32()? }),
+            NEED => Message::Need { bytes: body.try_get_u32()? },
+            OBEYED => Message::Obeyed { grant_number: body.try_get_u32()? },
             other => return Err(BadEntry::Kind(other)),
         };
         Ok(Entry { partition, message })

@@ -1,14 +1,18 @@
 //! Encodes entries: one buffer holds all entries of a frame. Large batches stay outside it (`frame`).
 
 use model::replication::{
-    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets,
+    Confirmation, ReadNotice, ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets, WindowGrant,
 };
-use model::{LeaderEpoch, PartitionId};
+use model::{LeaderEpoch, PartitionId, TopicId};
+use uuid::Uuid;
 
 use super::{
-    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, EVICT_BELOW, FULL, HAS_READERS, LEAVE, OBJECT,
-    OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
+    ACK, ANSWER, CLOSED, CONFIRMED, DATA, DELETE_BELOW, DELETED, EVICT_BELOW, FULL, GRANT, HAS_READERS, LEAVE, NEED,
+    OBEYED, OBJECT, OBJECT_REASSIGNED, OPEN, OPEN_REASSIGNED, PRODUCERS, QUESTION, Remedy, TOMBSTONES, UNREADABLE,
 };
+
+/// Stands in the entries that are about the whole stream.
+pub(super) const NO_PARTITION: PartitionId = PartitionId { topic_id: TopicId(Uuid::nil()), partition: 0 };
 
 /// Collects the entries of a frame. The next frame reuses its memory.
 #[derive(Debug, Default)]
@@ -174,6 +178,24 @@ impl EntryWriter {
         self.u32(session);
         self.u32(u32::try_from(snapshot.len()).expect("a frame is far below 4 GiB"));
         self.bytes.extend_from_slice(snapshot);
+    }
+
+    /// This, [`Self::need`] and [`Self::obeyed`] require protocol version [`crate::peer::supported::GRANTS_WINDOWS`] or a
+    /// later one.
+    pub fn grant(&mut self, grant: WindowGrant) {
+        self.head(GRANT, NO_PARTITION);
+        self.u32(grant.number);
+        self.u32(grant.bytes);
+    }
+
+    pub fn need(&mut self, bytes: usize) {
+        self.head(NEED, NO_PARTITION);
+        self.u32(u32::try_from(bytes).expect("a window has some MiB"));
+    }
+
+    pub fn obeyed(&mut self, grant_number: u32) {
+        self.head(OBEYED, NO_PARTITION);
+        self.u32(grant_number);
     }
 
     fn head(&mut self, kind: u8, partition: PartitionId) {

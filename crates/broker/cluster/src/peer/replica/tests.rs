@@ -76,6 +76,16 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
+fn entry() -> impl Strategy<Value = Entry> {
+    let about_window = prop_oneof![
+        any::<(u32, u32)>().prop_map(|(number, bytes)| Message::Grant(WindowGrant { number, bytes })),
+        any::<u32>().prop_map(|bytes| Message::Need { bytes }),
+        any::<u32>().prop_map(|grant_number| Message::Obeyed { grant_number }),
+    ];
+    prop_oneof![5 => (partition(), message()), 1 => (Just(encode::NO_PARTITION), about_window)]
+        .prop_map(|(partition, message)| Entry { partition, message })
+}
+
 fn write(entries: &[Entry]) -> EntryWriter {
     let mut writer = EntryWriter::default();
     for Entry { partition, message } in entries {
@@ -98,6 +108,9 @@ fn write(entries: &[Entry]) -> EntryWriter {
             Message::Closed { session } => writer.closed(*partition, *session),
             Message::Producers { session, snapshot } => writer.producers(*partition, *session, snapshot),
             Message::Tombstones { session, offsets } => writer.tombstones(*partition, *session, *offsets),
+            Message::Grant(grant) => writer.grant(*grant),
+            Message::Need { bytes } => writer.need(*bytes as usize),
+            Message::Obeyed { grant_number } => writer.obeyed(*grant_number),
         }
     }
     writer
@@ -107,7 +120,7 @@ proptest! {
     #[test]
     fn encoded_messages_decode_to_the_same(
         entries in proptest::collection::vec(
-            (partition(), message()).prop_map(|(partition, message)| Entry { partition, message }),
+            entry(),
             0..20,
         ),
         cut in any::<usize>(),

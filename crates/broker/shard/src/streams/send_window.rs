@@ -1,0 +1,145 @@
+//! The window of a replication stream, as its leader sees it: how many bytes may be sent and not yet acknowledged. Pure.
+//!
+//! ```text
+//! leader                           follower (`window_pool`)
+//!    ── need: bytes ─────────────►    at once if it has grown, and each second while it lasts
+//!    ◄─ grant: number, bytes ─────    replaces the window
+//!    ── obeyed: number ──────────►    the bytes in flight fit that grant
+//! ```
+//!
+//! *Invariants*: a stream without bytes in flight may always send, so that even an empty window only slows it down.
+
+use model::Monotonic;
+use model::replication::WindowGrant;
+
+/// A stream asks for this many times its bytes in flight, so that a rising rate seldom has to wait for a grant.
+const HEADROOM_FACTOR: usize = 4;
+
+pub(crate) struct SendWindow {
+    bytes: usize,
+    /// Whether the follower's protocol version has grants.
+    is_granted: bool,
+    /// The latest grant, until the follower is told that it is obeyed.
+    unconfirmed_grant: Option<u32>,
+    /// The most bytes in flight since the last periodic report.
+    peak_bytes: usize,
+    reported_need_bytes: usize,
+    next_report: Monotonic,
+}
+
+impl SendWindow {
+    /// The window of a follower that sends grants. It is empty until the first one.
+    pub(crate) fn granted() -> SendWindow {
+        SendWindow {
+            bytes: 0,
+            is_granted: true,
+            unconfirmed_grant: None,
+            peak_bytes: 0,
+            reported_need_bytes: 0,
+            next_report: Monotonic(0),
+        }
+    }
+
+    /// The window of an older follower, which may have named a size in its hello.
+    pub(crate) fn fixed(bytes: Option<u32>) -> SendWindow {
+        let bytes = bytes.map_or(limits::REPLICA_WINDOW_BYTES_MAX, |bytes| bytes as usize);
+        let bytes = bytes.clamp(limits::REPLICA_SMALL_WINDOW_BYTES, limits::REPLICA_WINDOW_BYTES_MAX);
+        SendWindow { bytes, is_granted: false, ..SendWindow::granted() }
+    }
+
+    /// The size of the window, if the follower has granted it.
+    pub(crate) fn granted_bytes(&self) -> usize {
+        if self.is_granted { self.bytes } else { 0 }
+    }
+
+    /// How many more bytes the stream may send. The last batch may exceed them.
+    pub(crate) fn room(&self, in_flight_bytes: usize) -> usize {
+        self.bytes.max(1).saturating_sub(in_flight_bytes)
+    }
+
+    /// As [`Self::room`], for one partition. It leaves an eighth of the window to the others, because a follower may
+    /// ignore a partition for seconds.
+    pub(crate) fn partition_room(&self, in_flight_bytes: usize) -> usize {
+        self.room(in_flight_bytes + self.bytes / 8)
+    }
+
+    pub(crate) fn on_grant(&mut self, grant: WindowGrant) {
+        self.bytes = (grant.bytes as usize).min(limits::REPLICA_WINDOW_BYTES_MAX);
+        self.unconfirmed_grant = Some(grant.number);
+    }
+
+    /// The number of the grant that the follower must be told is obeyed now.
+    pub(crate) fn take_obeyed(&mut self, in_flight_bytes: usize) -> Option<u32> {
+        self.unconfirmed_grant.take_if(|_| in_flight_bytes <= self.bytes)
+    }
+
+    /// Called when batches are sent. Returns the need that the follower must be told of. Needs are powers of two, so
+    /// that a steady load causes no new grants.
+    pub(crate) fn on_sent(&mut self, in_flight_bytes: usize, now: Monotonic) -> Option<usize> {
+        self.peak_bytes = self.peak_bytes.max(in_flight_bytes);
+        // The bytes in flight do not show how much a stream needs that its window holds back.
+        let need_bytes = match self.peak_bytes > self.bytes / 2 {
+            true => limits::REPLICA_WINDOW_BYTES_MAX,
+            false => (HEADROOM_FACTOR * self.peak_bytes).next_power_of_two().min(limits::REPLICA_WINDOW_BYTES_MAX),
+        };
+        if now >= self.next_report {
+            (self.next_report, self.peak_bytes) = (now.after(limits::REPLICA_NEED_INTERVAL), in_flight_bytes);
+        } else if need_bytes <= self.reported_need_bytes {
+            return None;
+        }
+        self.reported_need_bytes = need_bytes;
+        let matters = need_bytes >= self.bytes.min(limits::REPLICA_SMALL_WINDOW_BYTES);
+        (self.is_granted && matters).then_some(need_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn granted(bytes: usize) -> SendWindow {
+        let mut window = SendWindow::granted();
+        window.on_grant(WindowGrant { number: 1, bytes: bytes as u32 });
+        window
+    }
+
+    #[test]
+    fn an_older_follower_gets_the_window_of_its_hello_and_no_new_entries() {
+        let sizes = [None, Some(0), Some(2 << 20), Some(u32::MAX)].map(|bytes| SendWindow::fixed(bytes).room(0));
+        assert_eq!(sizes, [16 * MIB, MIB / 2, 2 * MIB, 16 * MIB]);
+        let mut window = SendWindow::fixed(None);
+        assert_eq!((window.on_sent(16 * MIB, Monotonic(0)), window.take_obeyed(0)), (None, None));
+    }
+
+    #[test]
+    fn an_empty_window_lets_one_batch_pass_at_a_time() {
+        let window = granted(0);
+        assert_eq!([window.room(0), window.partition_room(0), window.room(100)], [1, 1, 0]);
+    }
+
+    #[test]
+    fn one_partition_leaves_room_for_the_others() {
+        let window = granted(16 * MIB);
+        assert_eq!([window.partition_room(14 * MIB), window.room(14 * MIB)], [0, 2 * MIB]);
+    }
+
+    #[test]
+    fn a_grant_is_obeyed_only_when_the_bytes_in_flight_fit() {
+        let mut window = granted(MIB);
+        assert_eq!([2 * MIB, MIB, MIB].map(|bytes| window.take_obeyed(bytes)), [None, Some(1), None]);
+    }
+
+    #[test]
+    fn a_need_is_reported_when_it_grows_and_while_it_lasts() {
+        let mut window = granted(4 * MIB);
+        let mut sent = |bytes, ms| window.on_sent(bytes, Monotonic(0).after(Duration::from_millis(ms)));
+        assert_eq!(sent(5_000, 0), None, "small batches cause no reports");
+        assert_eq!([sent(MIB, 1), sent(MIB, 2), sent(3 * MIB, 3)], [Some(4 * MIB), None, Some(16 * MIB)]);
+        assert_eq!([sent(MIB, 1_000), sent(MIB, 1_500), sent(0, 2_000)], [Some(16 * MIB), None, Some(4 * MIB)]);
+        assert_eq!(sent(5_000, 3_000), None);
+    }
+}
