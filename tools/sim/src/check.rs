@@ -70,8 +70,8 @@ pub(crate) enum Checker {
     /// A producer's oldest request never gets an error that ends a real client, such as OUT_OF_ORDER_SEQUENCE_NUMBER.
     /// Transactional producers may be fenced.
     NoFatalError,
-    /// Nothing at or above the high watermark is served (for read_committed: the last stable offset), and only
-    /// compaction and imports leave gaps.
+    /// Nothing at or above the high watermark is served (for read_committed: the last stable offset), and no
+    /// batch below the fetch offset. Only compaction and imports leave gaps.
     Offsets,
     /// With the policy `safe`, a fetch's high watermark is above every record that was acknowledged before the fetch
     /// was sent.

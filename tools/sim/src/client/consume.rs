@@ -185,6 +185,10 @@ impl Read<'_> {
         let mut filter = sample::filter_of(client, partition, part);
         for batch in batches(&fetched) {
             let (header, batch) = batch?;
+            if header.end_offset() <= before {
+                let breach = anyhow!("a fetch at {before} returns a batch that ends at {}", header.end_offset());
+                client.check(Checker::Offsets, partition, Err(breach));
+            }
             let records = Record::all_of(&header, fetched.slice_ref(batch))?;
             let is_admitted = sample::admits(client, partition, &mut filter, &header, &records, before);
             for (offset, record) in records {

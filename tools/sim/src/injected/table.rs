@@ -46,7 +46,7 @@ bugs! {
         [Windows];
     "move-forgets-offsets": broker.move_forgets_offsets,
         Aim { features: &[FetchSessions], strikes: &[Kill], tune: with_connections_that_spread },
-        [ReaderEnds, Offsets];
+        [Offsets];
     "reconnect-escapes-quota": broker.reconnect_escapes_quota,
         Aim { features: &[Tenant], strikes: &[Kill], tune: with_time_to_recover },
         [Quotas];

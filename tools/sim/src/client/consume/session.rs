@@ -21,6 +21,8 @@ use crate::wire::Wire;
 
 /// The session ends after this many fetches that have left nothing to read.
 const FETCHES_AT_END: u32 = 6;
+/// Where connections spread over the shards, a session lasts long enough to move.
+const MOVING_SESSION_TIME: Duration = Duration::from_secs(4);
 /// A `max_wait_ms` so long that only a change on the broker, and never the timeout, ends a fetch.
 const ENDLESS_WAIT: Duration = Duration::from_secs(200);
 const WITNESS_FETCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -63,12 +65,15 @@ pub(super) async fn read_together(client: &Client, reads: &mut [Read<'_>]) -> Re
     let epoch = if client.random(3) == 0 { -1 } else { 0 };
     let mut session = Session { client, wire, witness, id: 0, epoch, members: members.collect() };
     let mut fetches_left = FETCHES_AT_END;
-    while fetches_left > 0 {
+    let may_move_until = client.mix.heavy_traffic_min.map(|_| client.rt.now().after(MOVING_SESSION_TIME));
+    let may_move = || client.status.is_busy() && may_move_until.is_some_and(|until| client.rt.now() < until);
+    while fetches_left > 0 || may_move() {
         if client.random(4) == 0 {
             session.probe().await?;
         }
         session.fetch().await?;
-        fetches_left -= u32::from(session.members.iter().all(|it| it.read.due >= it.end));
+        let is_at_end = session.members.iter().all(|it| it.read.due >= it.end);
+        fetches_left = fetches_left.saturating_sub(is_at_end.into());
     }
     // The check of a waiting fetch is skipped in runs with quotas, because a quota may rightly delay the response.
     if client.status.is_busy() && !client.mix.has(Feature::Tenant) {
