@@ -58,6 +58,12 @@ impl Producer {
         Producer { connection, batch: batch_with_record_of(200), end_offsets, sent_batches: 0 }
     }
 
+    /// Another producer of the same batches.
+    pub(crate) async fn another(&self, cluster: &Cluster) -> Producer {
+        let (batch, end_offsets) = (self.batch.clone(), self.end_offsets.clone());
+        Producer { connection: Connection::open(cluster).await, batch, end_offsets, sent_batches: 0 }
+    }
+
     pub(crate) fn with_records_of(self, bytes: usize) -> Producer {
         Producer { batch: batch_with_record_of(bytes), ..self }
     }

@@ -56,3 +56,24 @@ fn a_heavy_producer_and_heavy_consumers_leave_their_common_shard_and_notice_noth
         assert_eq!(cluster.sum(|shard| shard.connections_moved.get()), moves, "connections that are alone stay");
     });
 }
+
+#[test]
+fn heavy_producers_of_one_partition_settle_on_its_shard() {
+    Cluster::run(1, async |cluster| {
+        let first = Producer::open(cluster, 1, 1).await;
+        let mut producers = [first.another(cluster).await, first];
+        // Without a pause, their requests alone make the producers heavy.
+        let mut moves_after = async |seconds: u32| {
+            let (until, mut rounds) = (cluster.rt.now().after(seconds * Duration::from_secs(1)), 0);
+            while cluster.rt.now() < until {
+                join_all(producers.iter_mut().map(|producer| producer.produce(1))).await;
+                rounds += 1;
+            }
+            assert!(rounds > 2_100 * seconds, "{rounds} requests make no connection heavy");
+            cluster.sum(|shard| shard.connections_moved.get())
+        };
+        let moves = moves_after(2).await;
+        assert!((1..=2).contains(&moves), "{moves} moves");
+        assert_eq!(moves_after(4).await, moves);
+    });
+}

@@ -41,7 +41,7 @@ use crate::broker::Broker;
 use crate::{Close, Session};
 use body::RequestMemory;
 use closed::CloseCause;
-use moves::Moving;
+use moves::{Departure, MoveHistory, Moving};
 use newcomers::Newcomers;
 use responses::Responses;
 
@@ -73,7 +73,7 @@ struct Connection {
     client_left: Cell<bool>,
     /// Whether the reason for closing this connection has been recorded, so that the metrics count it only once.
     is_close_counted: Cell<bool>,
-    departure: moves::Departure,
+    departure: Departure,
     opened: Monotonic,
 }
 
@@ -178,7 +178,7 @@ impl Connection {
             end: Notify::default(),
             client_left: Cell::new(false),
             is_close_counted: Cell::new(false),
-            departure: moves::Departure::new(now),
+            departure: Departure::new(MoveHistory::default(), now),
             opened: now,
         }
     }
@@ -208,15 +208,15 @@ pub(crate) async fn serve(
     let address = accepted.peer_address();
     let now = broker.rt.now();
     let settings = &broker.config.broker;
-    let (session, received, opened, heavy_traffic) =
+    let (session, received, opened, history) =
         match moving.map(|moving| *moving.downcast().expect("`moves` has packed it")) {
-            Some(Moving { session, fetch_session, received, opened, from, heavy_traffic }) => {
+            Some(Moving { session, fetch_session, received, opened, from, history }) => {
                 broker.metrics.connections_moved.add((from != broker.shard.cx.id).into());
                 let session = Session::resume(listener, address, session);
                 fetch_session.into_iter().for_each(|carried| session.fetch_session.resume(&broker, carried));
-                (Rc::new(session), Some(received), opened, heavy_traffic)
+                (Rc::new(session), Some(received), opened, history)
             }
-            None => (Rc::new(Session::new(listener, address)), None, now, 0),
+            None => (Rc::new(Session::new(listener, address)), None, now, MoveHistory::default()),
         };
     // In a container, the kernel's queues count as the broker's memory.
     let unsent_bytes = (connections.memory.unsent / (connections.count() + 1)).max(limits::UNSENT_BYTES_MIN);
@@ -224,9 +224,13 @@ pub(crate) async fn serve(
     let (read, write) = accepted.limit_unsent(unsent_bytes).and_then(|()| accepted.bind()).inspect_err(lost).ok()?;
     write.set_buffers(settings.socket_send_buffer_bytes, settings.socket_receive_buffer_bytes);
     let key = connections.open.borrow().vacant_key();
-    let connection = Rc::new(Connection { opened, ..Connection::new(key, session, &connections.memory, now) });
+    let connection = Rc::new(Connection {
+        opened,
+        departure: Departure::new(history, now),
+        ..Connection::new(key, session, &connections.memory, now)
+    });
     connections.open.borrow_mut().insert(connection.clone());
-    connections.heavy.report(key, heavy_traffic, now);
+    connections.heavy.report(key, history.heavy_traffic, now);
     broker.metrics.connection_opened();
     if connections.closing.get() {
         connection.responses.stop_reading();

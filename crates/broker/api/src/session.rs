@@ -61,6 +61,7 @@ pub(crate) struct Carried {
     login: Login,
     throttle: Throttle,
     usage: ConnectionUsage,
+    affinity: Affinity,
     id: OnceCell<Box<str>>,
     refused_batch_at: Cell<Option<Monotonic>>,
 }
@@ -71,8 +72,8 @@ impl Session {
     }
 
     pub(crate) fn resume(listener: usize, address: SocketAddr, carried: Carried) -> Session {
-        let Carried { principal, login, throttle, usage, id, refused_batch_at } = carried;
-        let (allowed_topics, fetch_session, held, affinity, produces_remotely, missed_topic_at) = Default::default();
+        let Carried { principal, login, throttle, usage, affinity, id, refused_batch_at } = carried;
+        let (allowed_topics, fetch_session, held, produces_remotely, missed_topic_at) = Default::default();
         Session {
             listener,
             address,
@@ -95,9 +96,9 @@ impl Session {
     }
 
     pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
-        let Session { principal, login, throttle, usage, id, refused_batch_at, .. } = self;
+        let Session { principal, login, throttle, usage, affinity, id, refused_batch_at, .. } = self;
         let principal = if injected.move_forgets_principal { OnceCell::new() } else { principal };
-        Carried { principal, login, throttle, usage, id, refused_batch_at }
+        Carried { principal, login, throttle, usage, affinity, id, refused_batch_at }
     }
 
     pub(crate) fn last_progress(&self) -> Monotonic {

@@ -319,8 +319,12 @@ pub const REPLICA_REFUSED_BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 /// The longest time for which a leader holds back a new high watermark, in the hope of sending it to a follower along
 /// with records. It is longer than the usual pause between the batches of one shard among many, because a frame without
 /// records wakes a shard on both brokers. No client waits for it: a follower with readers is told at once, and a new
-/// leader computes its own.
+/// leader with enough replicas in sync computes its own.
 pub const HIGH_WATERMARK_DELAY_MAX: Duration = Duration::from_millis(250);
+
+/// The same for a partition that would have too few replicas in sync without its leader. The next leader could not raise
+/// the high watermark, so consumers would miss the records above the one that it was told.
+pub const HIGH_WATERMARK_DELAY_AT_MIN_ISR: Duration = Duration::from_millis(25);
 
 /// Longest wait of a `safe` read on a follower, for the leader's confirmation and for the records below it.
 pub const CONFIRMATION_MAX: Duration = cluster::limits::READ_INDEX_MAX.saturating_mul(2);

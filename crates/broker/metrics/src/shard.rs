@@ -45,7 +45,8 @@ metric_set! {
         mutations_refused: Counter = "chronik_mutations_refused_total";
         /// Parts of clients' requests that were passed to another shard, and reports of new records to consumers there.
         cross_shard_calls: Counter = "chronik_cross_shard_calls_total";
-        /// Connections of clients that have moved to another shard: to the one whose partitions they mostly use, or away from other heavy connections.
+        /// Connections of clients that have moved to another shard: to the one whose partitions they mostly use, or away
+        /// from other heavy connections.
         connections_moved: Counter = "chronik_connections_moved_total";
         /// Bytes received from clients.
         bytes_in: Counter = "chronik_network_in_bytes_total";
@@ -175,10 +176,10 @@ metric_set! {
         connection_memory: Gauge = "chronik_memory_used_bytes{budget=\"connections\"}";
         /// The maximum memory that connections may take, in bytes.
         connection_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"connections\"}";
-        /// The windows that this broker has granted to the leaders of its replicas, in bytes. They bound the records that
-        /// are on their way here, or not flushed yet.
+        /// The bytes that leaders may send before their followers have flushed them. As a follower, this broker has granted
+        /// these windows. As a leader, it has been granted them.
         granted_windows: Gauge = "chronik_replication_window_bytes{role=\"follower\"}";
-        /// The windows that followers have granted to this broker, in bytes.
+        /// The same for the streams on which this broker leads.
         send_windows: Gauge = "chronik_replication_window_bytes{role=\"leader\"}";
         /// The memory that fetch sessions and share sessions are charged, in bytes.
         session_memory: Gauge = "chronik_memory_used_bytes{budget=\"fetch_sessions\"}";

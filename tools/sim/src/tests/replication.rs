@@ -354,3 +354,15 @@ fn a_former_leader_closes_the_connection_of_a_producer_without_acks() {
     cluster.until("the former leader knows", |it| !it.leads(1, 0));
     assert!(!stays_open(&mut cluster));
 }
+
+#[test]
+fn a_new_leader_with_too_few_replicas_in_sync_serves_what_was_acknowledged_shortly_before() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    let [_, leader, follower] = cluster.controller_and_others();
+    cluster.create_topic(1, &[leader, follower], &[MIN_TWO]);
+    assert_eq!(cluster.produce(leader, 0, b"last", ALL), Ok(0));
+    cluster.pass(50 * MS);
+    cluster.crash(leader, Crash::Kill);
+    cluster.until_led(follower, 0);
+    assert_eq!(cluster.read(follower, 0).expect("it leads"), ["last"]);
+}

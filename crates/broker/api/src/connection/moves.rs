@@ -15,7 +15,8 @@
 //! others, and the connections of a crowded shard do not all rush to the same one.
 //!
 //! A connection's *favourite* is the shard to which it has sent three quarters of its calls for a second. A heavy
-//! connection leaves its favourite only if that shard's core is full.
+//! connection leaves its favourite only if that shard's core is full. Each move doubles the time for which the connection
+//! then bears a crowded shard, so that the two reasons cannot keep sending it back and forth.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -45,6 +46,8 @@ const MEASURED_TIME: Duration = Duration::from_millis(20);
 const QUESTIONS_MAX: usize = 32;
 /// A core that is this busy counts as full. That is above the load up to which a shard attracts connections.
 const FULL_CORE: f64 = 0.9;
+/// The longest time after a move for which a connection stays on a crowded shard.
+const CROWDING_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// What a connection brings from its former shard.
 pub(super) struct Moving {
@@ -54,8 +57,23 @@ pub(super) struct Moving {
     pub(super) received: bytes::BytesMut,
     pub(super) opened: Monotonic,
     pub(super) from: ShardId,
-    /// It counts on the new shard at once, or other heavy connections would follow it there.
+    pub(super) history: MoveHistory,
+}
+
+/// What a connection's earlier shards have found out for its next move.
+#[derive(Clone, Copy, Default)]
+pub(super) struct MoveHistory {
+    /// The traffic at the last review if that was heavy, and otherwise 0. It counts on a new shard at once, or other heavy
+    /// connections would follow this one there.
     pub(super) heavy_traffic: usize,
+    move_count: u32,
+}
+
+impl MoveHistory {
+    /// How long the connection stays on its new shard although that is crowded.
+    fn crowding_pause(self) -> Duration {
+        REVIEW_INTERVAL.saturating_mul(2_u32.saturating_pow(self.move_count)).min(CROWDING_PAUSE_MAX)
+    }
 }
 
 /// The questions of other shards.
@@ -81,16 +99,21 @@ enum Stage {
 pub(super) struct Departure {
     stage: Cell<Stage>,
     pub(super) meter: TrafficMeter,
-    /// The traffic at the last review if that was heavy, and otherwise 0.
-    heavy_traffic: Cell<usize>,
+    history: Cell<MoveHistory>,
+    may_spread_from: Monotonic,
     /// What the reader has left behind.
     frames: Cell<Option<Box<FrameReader>>>,
 }
 
 impl Departure {
-    pub(super) fn new(now: Monotonic) -> Departure {
-        let (heavy_traffic, frames) = Default::default();
-        Departure { stage: Cell::new(Stage::Stays), meter: TrafficMeter::new(now), heavy_traffic, frames }
+    pub(super) fn new(history: MoveHistory, now: Monotonic) -> Departure {
+        Departure {
+            stage: Cell::new(Stage::Stays),
+            meter: TrafficMeter::new(now),
+            history: Cell::new(history),
+            may_spread_from: now.after(history.crowding_pause()),
+            frames: Cell::new(None),
+        }
     }
 
     pub(super) fn keep(&self, frames: FrameReader) {
@@ -129,16 +152,17 @@ fn review(broker: &Rc<Broker>, connections: &Rc<Connections>, connection: &Rc<Co
     let now = session.last_progress();
     let is_heavy = traffic >= broker.config.heavy_traffic_min.unwrap_or(HEAVY_TRAFFIC_MIN);
     let heavy_traffic = if is_heavy { traffic } else { 0 };
-    departure.heavy_traffic.set(heavy_traffic);
+    departure.history.update(|history| MoveHistory { heavy_traffic, ..history });
     connections.heavy.report(*key, heavy_traffic, now);
     let favourite = session.affinity.take();
-    let is_crowded = is_heavy && broker.shards > 1 && spreads_traffic(traffic, connections.heavy.traffic(now), 0);
+    let may_spread = is_heavy && broker.shards > 1 && now >= departure.may_spread_from;
+    let is_crowded = may_spread && spreads_traffic(traffic, connections.heavy.traffic(now), 0);
     let has_reason = is_crowded || favourite.is_some_and(|shard| shard != broker.shard.cx.id);
     if has_reason && matches!(departure.stage.get(), Stage::Stays) && !session.affinity.is_bound.get() {
         departure.stage.set(Stage::Asking);
         let (asker, connections, connection) = (broker.clone(), connections.clone(), Rc::downgrade(connection));
         broker.rt.spawn(async move {
-            let destination = find_destination(&asker, &connections, favourite, heavy_traffic).await;
+            let destination = find_destination(&asker, &connections, favourite, heavy_traffic, is_crowded).await;
             if let Some(connection) = connection.upgrade() {
                 connection.departure.stage.set(destination.map_or(Stage::Stays, Stage::Leaves));
             }
@@ -151,12 +175,12 @@ async fn find_destination(
     connections: &Connections,
     favourite: Option<ShardId>,
     heavy_traffic: usize,
+    is_crowded: bool,
 ) -> Option<Destination> {
     let (own, from) = (broker.shard.cx.id, connections.load(&broker.rt).await);
     let to_partitions =
         favourite.filter(|shard| *shard != own).map(|shard| Destination { shard, reason: MoveReason::Partitions });
-    let may_spread = favourite != Some(own) || from.busy >= FULL_CORE;
-    let to_spread = (may_spread && spreads_traffic(heavy_traffic, from.heavy_traffic, 0)).then(|| {
+    let to_spread = (is_crowded && (favourite != Some(own) || from.busy >= FULL_CORE)).then(|| {
         let distance = 1 + broker.rt.random_u64() as usize % (broker.shards - 1);
         Destination { shard: ShardId((own.0 + distance) % broker.shards), reason: MoveReason::Crowding }
     });
@@ -208,14 +232,25 @@ fn detach_from_shard(
     let session = Rc::into_inner(session)?;
     let (read, received) = frames.into_parts();
     let accepted = Accepted::unbind(read, write).ok()?;
-    let listener = session.listener;
+    let (listener, history) = (session.listener, departure.history.get());
     let moving = Moving {
         fetch_session: session.fetch_session.carry(broker.config.injected),
         session: session.carry(broker.config.injected),
         received,
         opened,
         from: broker.shard.cx.id,
-        heavy_traffic: departure.heavy_traffic.get(),
+        history: MoveHistory { move_count: history.move_count.saturating_add(1), ..history },
     };
     Some(ClientConnection { accepted, listener, moving: Some(Box::new(moving)) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_move_doubles_the_pause_up_to_its_limit() {
+        let pause = |move_count| MoveHistory { heavy_traffic: 0, move_count }.crowding_pause().as_secs();
+        assert_eq!([0, 1, 2, 8, 9, u32::MAX].map(pause), [1, 2, 4, 256, 300, 300]);
+    }
 }

@@ -95,9 +95,6 @@ async fn read_one(
     // A size that no request may have is refused without waiting for more bytes.
     check_request_size(broker, bytes, by_memory(true))?;
     let api_key = frames.peek(2).await?.get_i16();
-    if api_key != ApiKey::Fetch as i16 {
-        connection.session.fetch_streak.end();
-    }
     let is_produce = api_key == ApiKey::Produce as i16;
     check_request_size(broker, bytes, by_memory(is_produce))?;
     if connection.session.throttle.may_apply(broker)
@@ -119,6 +116,9 @@ async fn read_one(
     connections.client_usage.attribute_usage_to(&broker.rt, session, client_id(&frame).unwrap_or_default());
     session.usage.count_request();
     connection.on_progress(&broker.rt);
+    if api_key != ApiKey::Fetch as i16 {
+        session.fetch_streak.on_other_request(session.last_progress());
+    }
     connection.departure.meter.on_request(bytes);
     broker.metrics.bytes_in(bytes + 4);
     let checked = crate::check(broker, session, &frame)?;

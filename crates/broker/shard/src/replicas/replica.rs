@@ -384,7 +384,15 @@ impl Leading {
         if self.offsets_told_to_followers != offsets {
             let is_trimmed = self.offsets_told_to_followers.1 != offsets.1;
             self.offsets_told_to_followers = offsets;
-            self.streams.iter().for_each(|stream| stream.on_offsets_moved(id, is_trimmed));
+            let delay_max = if is_trimmed {
+                // A client's DeleteRecords may wait for the followers.
+                Duration::ZERO
+            } else if self.leader.replica_status().has_spare_member() {
+                limits::HIGH_WATERMARK_DELAY_MAX
+            } else {
+                limits::HIGH_WATERMARK_DELAY_AT_MIN_ISR
+            };
+            self.streams.iter().for_each(|stream| stream.on_offsets_moved(id, delay_max));
             self.streams_to(true).for_each(|stream| stream.on_grown(id));
         }
     }

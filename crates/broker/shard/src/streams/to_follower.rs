@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cluster::peer::supported::{TELLS_PRODUCERS, TELLS_TOMBSTONES};
 use futures_lite::future::or;
+use futures_util::FutureExt;
 use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets, WindowGrant};
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionId};
 use runtime::Rt;
@@ -42,7 +43,7 @@ pub(crate) struct StreamToFollower {
     /// Wakes the task that confirms `safe` reads: there are questions, or the stream has ended.
     pub(crate) wake_confirmer: Notify,
     pub(crate) is_over: Cell<bool>,
-    /// Tells the sending task that a new high watermark or log start waits to be sent.
+    /// Tells the sending task that a new high watermark or log start waits to be sent, or must be sent sooner.
     offsets_moved: Notify,
 }
 
@@ -54,6 +55,8 @@ pub(crate) struct State {
     pub(crate) ready: VecDeque<PartitionId>,
     /// The partitions whose high watermark or log start offset has changed since it was last sent.
     pub(crate) moved: Vec<PartitionId>,
+    /// How long the offsets in `moved` may wait for a frame with records.
+    moved_delay_max: Duration,
     /// Partitions whose followers need records from the task that reads the disk, for each [`Urgency`].
     to_read: [VecDeque<PartitionId>; 4],
     /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
@@ -152,18 +155,19 @@ impl StreamToFollower {
         }
     }
 
-    /// Queues a partition's new high watermark or log start for the follower. The follower is told at once if a client
-    /// may wait for that: a consumer that reads from the follower, or a client whose DeleteRecords has trimmed the log.
-    pub(crate) fn on_offsets_moved(&self, id: PartitionId, is_trimmed: bool) {
+    /// Queues a partition's new high watermark or log start, which the follower gets within `delay_max`. A follower that
+    /// consumers read from gets them at once.
+    pub(crate) fn on_offsets_moved(&self, id: PartitionId, delay_max: Duration) {
         let state = &mut *self.state.borrow_mut();
         let Some(progress) = state.open.get_mut(&id) else { return };
-        if is_trimmed || progress.has_readers {
+        if delay_max.is_zero() || progress.has_readers {
             self.wake_sender.notify();
         }
+        if state.moved.is_empty() || delay_max < state.moved_delay_max {
+            state.moved_delay_max = delay_max;
+            self.offsets_moved.notify();
+        }
         if !std::mem::replace(&mut progress.has_moved, true) {
-            if state.moved.is_empty() {
-                self.offsets_moved.notify();
-            }
             state.moved.push(id);
         }
     }
@@ -212,7 +216,13 @@ impl StreamToFollower {
             while self.state.borrow().moved.is_empty() {
                 self.offsets_moved.notified().await;
             }
-            rt.sleep(limits::HIGH_WATERMARK_DELAY_MAX).await;
+            loop {
+                let delay = self.state.borrow().moved_delay_max;
+                let is_shortened = self.offsets_moved.notified().map(|()| true);
+                if !or(is_shortened, rt.sleep(delay).map(|()| false)).await {
+                    return;
+                }
+            }
         };
         or(self.wake_sender.notified(), stays_quiet).await;
     }
@@ -448,56 +458,4 @@ impl SendProgress {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::pin::pin;
-
-    use futures_util::FutureExt;
-    use model::TopicId;
-    use runtime::sim::SimRuntime;
-
-    use super::*;
-
-    const ID: PartitionId = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
-
-    /// How long the sender of an idle stream waits after `events`; `None`: it has no timer.
-    fn wait_after(events: fn(&StreamToFollower)) -> Option<Duration> {
-        let runtime = SimRuntime::new(0);
-        let (_, rt) = runtime.new_executor("leader");
-        let stream = StreamToFollower::new(BrokerId(2), BrokerEpoch(1), 0, SendWindow::granted(), Duration::ZERO, true);
-        let cursor = Cursor { session: 1, leader_epoch: LeaderEpoch(0), next_offset: 0, in_flight_bytes: 0 };
-        stream.on_answer(ID, Some(cursor), 1, SessionAnswer::Agreed);
-        send(&stream);
-        events(&stream);
-        let mut due = pin!(stream.until_frame_is_due(&rt));
-        while due.as_mut().now_or_never().is_none() {
-            runtime.run_due(runtime.next_due()?);
-        }
-        Some(Duration::from_nanos(runtime.now_ns()))
-    }
-
-    fn send(stream: &StreamToFollower) {
-        stream.wake_sender.notified().now_or_never();
-        stream.state.borrow_mut().next_moved();
-    }
-
-    #[test]
-    fn offsets_wait_for_a_frame_unless_a_client_waits_for_them() {
-        assert_eq!(wait_after(|stream| stream.on_offsets_moved(ID, false)), Some(limits::HIGH_WATERMARK_DELAY_MAX));
-        assert_eq!(wait_after(|stream| stream.on_offsets_moved(ID, true)), Some(Duration::ZERO));
-        let after_a_redirect = wait_after(|stream| {
-            stream.on_offsets_moved(ID, false);
-            stream.on_reader_sent();
-        });
-        assert_eq!(after_a_redirect, Some(Duration::ZERO));
-        let with_new_reader = wait_after(|stream| {
-            stream.on_offsets_moved(ID, false);
-            stream.on_read_notice(ID, 1, ReadNotice::HasReaders, Monotonic(0));
-        });
-        assert_eq!(with_new_reader, Some(Duration::ZERO));
-        let after_a_frame = wait_after(|stream| {
-            stream.on_offsets_moved(ID, false);
-            send(stream);
-        });
-        assert_eq!(after_a_frame, None);
-    }
-}
+mod tests;

@@ -37,6 +37,11 @@ impl ReplicaStatus<'_> {
         !self.0.meets_min(|replica| replica.is_member)
     }
 
+    /// Whether the committed ISR would still be large enough for acks=-1 with one member less.
+    pub fn has_spare_member(&self) -> bool {
+        self.isr_size() > self.0.effective_min()
+    }
+
     /// Whether a synchronous replica is out of sync, other than one that is being added.
     pub fn is_under_replicated(&self) -> bool {
         self.0.others.iter().any(|replica| !replica.is_member && !replica.is_adding && !replica.mode.is_asynchronous())

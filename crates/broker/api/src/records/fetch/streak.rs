@@ -22,12 +22,17 @@ const LENGTH_MIN: u8 = 4;
 /// A streak of this length outlasts one setback, which halves it.
 const LENGTH_MAX: u8 = 2 * LENGTH_MIN;
 
+/// A connection has no streak for this long after it has sent another request in place of its next fetch, which a
+/// streak would delay.
+const BAN_TIME: Duration = Duration::from_secs(60);
+
 /// Counts a connection's latest fetches that came before their records, and got them soon and without asking a shard.
 #[derive(Default)]
 pub(crate) struct FetchStreak {
     length: Cell<u8>,
     last_response: Cell<Option<Monotonic>>,
     next_records: Cell<Option<Arrival>>,
+    banned_until: Cell<Option<Monotonic>>,
 }
 
 impl FetchStreak {
@@ -38,8 +43,9 @@ impl FetchStreak {
     /// A fetch is answered with pushed records. `next_records` resolves when there are enough for another like it.
     pub(super) fn on_pushed_response(&self, has_waited: bool, next_records: Arrival, now: Monotonic) {
         let is_soon = self.last_response.replace(Some(now)).is_some_and(|last| now.since(last) <= GAP_MAX);
+        let is_allowed = self.banned_until.get().is_none_or(|until| now >= until);
         // While the streak is on, fetches wait in the socket.
-        if is_soon && (has_waited || self.is_on()) {
+        if is_allowed && is_soon && (has_waited || self.is_on()) {
             self.length.update(|length| (length + 1).min(LENGTH_MAX));
         } else {
             self.on_setback();
@@ -52,7 +58,15 @@ impl FetchStreak {
         self.length.update(|length| length / 2);
     }
 
-    pub(crate) fn end(&self) {
+    /// The client has sent a request that is no fetch.
+    pub(crate) fn on_other_request(&self, now: Monotonic) {
+        if self.last_response.get().is_some_and(|last| now.since(last) <= 2 * GAP_MAX) {
+            self.banned_until.set(Some(now.after(BAN_TIME)));
+        }
+        self.end();
+    }
+
+    pub(super) fn end(&self) {
         self.length.set(0);
     }
 
@@ -88,6 +102,20 @@ mod tests {
         assert_eq!(states(&[(5, true); 6]), "----++");
         assert_eq!(states(&[(11, true); 6]), "------", "the timer would wake the shard instead");
         assert_eq!(states(&[(1, false); 6]), "------", "these fetches take only one wake-up anyway");
+    }
+
+    #[test]
+    fn a_connection_that_mixes_its_requests_has_no_streak_for_a_minute() {
+        let (streak, feed) = (FetchStreak::default(), Feed::new(Subscriber(ShardId(0), 1)));
+        let at = |ms| Monotonic(0).after(Duration::from_millis(ms));
+        let is_on_after_responses_from = |ms: u64| {
+            (ms..ms + 10).for_each(|ms| streak.on_pushed_response(true, feed.until_bytes_arrive(1), at(ms)));
+            streak.is_on()
+        };
+        streak.on_other_request(at(0));
+        assert!(is_on_after_responses_from(0), "the requests before the first fetch do not count");
+        streak.on_other_request(at(20));
+        assert_eq!([20, 59_000, 61_000].map(is_on_after_responses_from), [false, false, true]);
     }
 
     #[test]
