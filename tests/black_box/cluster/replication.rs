@@ -41,6 +41,8 @@ fn a_new_topic_accepts_acks_all_at_once_and_other_brokers_name_its_leader() {
         assert_eq!((response.error_code, response.base_offset), (0, offset));
     }
     assert!(cluster[leads].scrape()["chronik_replication_out_bytes_total"] > 0.0);
+    let is_send_window = |series: &str| series.starts_with("chronik_replication_window_bytes{role=\"leader\"");
+    assert!(cluster[leads].scrape().iter().any(|(series, bytes)| is_send_window(series) && *bytes > 0.0));
     let other = 1 + leads % 3;
     eventually(LIMIT, "it got something", || {
         (cluster[other].scrape()["chronik_replication_in_bytes_total"] > 0.0).then_some(())

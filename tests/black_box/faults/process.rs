@@ -172,6 +172,7 @@ const STILL: &[&str] = &[
     "chronik_disk_trouble",
     "chronik_replication_in_bytes_total",
     "chronik_replication_out_bytes_total",
+    "chronik_replication_window_bytes",
     "chronik_replication_lag_ms",
     "chronik_raft_follower_lag",
     "chronik_raft_follower_lag_entries",

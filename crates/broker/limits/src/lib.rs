@@ -322,8 +322,8 @@ pub const REPLICA_REFUSED_BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 /// leader with enough replicas in sync computes its own.
 pub const HIGH_WATERMARK_DELAY_MAX: Duration = Duration::from_millis(250);
 
-/// The same for a partition that would have too few replicas in sync without its leader. The next leader could not raise
-/// the high watermark, so consumers would miss the records above the one that it was told.
+/// The same for a partition that may have too few replicas in sync after the loss of its leader's rack or site. The next
+/// leader could not raise the high watermark, so consumers would miss the records above the one that it was told.
 pub const HIGH_WATERMARK_DELAY_AT_MIN_ISR: Duration = Duration::from_millis(25);
 
 /// Longest wait of a `safe` read on a follower, for the leader's confirmation and for the records below it.

@@ -357,12 +357,16 @@ fn a_former_leader_closes_the_connection_of_a_producer_without_acks() {
 
 #[test]
 fn a_new_leader_with_too_few_replicas_in_sync_serves_what_was_acknowledged_shortly_before() {
-    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
-    let [_, leader, follower] = cluster.controller_and_others();
-    cluster.create_topic(1, &[leader, follower], &[MIN_TWO]);
-    assert_eq!(cluster.produce(leader, 0, b"last", ALL), Ok(0));
-    cluster.pass(50 * MS);
-    cluster.crash(leader, Crash::Kill);
-    cluster.until_led(follower, 0);
-    assert_eq!(cluster.read(follower, 0).expect("it leads"), ["last"]);
+    // Half of the replicas fail together, as those of a rack do.
+    for (replica_count, min_insync) in [(2, "2"), (4, "3")] {
+        let mut cluster = Cluster::ready(1, &[1; 5]);
+        let [_, others @ ..] = cluster.controller_and_others::<5>();
+        let (lost, left) = others[..replica_count].split_at(replica_count / 2);
+        cluster.create_topic(1, &others[..replica_count], &[("min.insync.replicas", min_insync)]);
+        assert_eq!(cluster.produce(lost[0], 0, b"last", ALL), Ok(0));
+        cluster.pass(50 * MS);
+        lost.iter().for_each(|broker| cluster.crash(*broker, Crash::Kill));
+        cluster.until_led(left[0], 0);
+        assert_eq!(cluster.read(left[0], 0).expect("it leads"), ["last"]);
+    }
 }

@@ -70,6 +70,12 @@ pub(super) struct MoveHistory {
 }
 
 impl MoveHistory {
+    /// The history after another move, from a shard that the connection has used for `stay`.
+    fn after_move(self, stay: Duration) -> MoveHistory {
+        let recent_moves = if stay > 2 * CROWDING_PAUSE_MAX { 0 } else { self.move_count };
+        MoveHistory { move_count: recent_moves.saturating_add(1), ..self }
+    }
+
     /// How long the connection stays on its new shard although that is crowded.
     fn crowding_pause(self) -> Duration {
         REVIEW_INTERVAL.saturating_mul(2_u32.saturating_pow(self.move_count)).min(CROWDING_PAUSE_MAX)
@@ -100,7 +106,7 @@ pub(super) struct Departure {
     stage: Cell<Stage>,
     pub(super) meter: TrafficMeter,
     history: Cell<MoveHistory>,
-    may_spread_from: Monotonic,
+    arrived: Monotonic,
     /// What the reader has left behind.
     frames: Cell<Option<Box<FrameReader>>>,
 }
@@ -111,7 +117,7 @@ impl Departure {
             stage: Cell::new(Stage::Stays),
             meter: TrafficMeter::new(now),
             history: Cell::new(history),
-            may_spread_from: now.after(history.crowding_pause()),
+            arrived: now,
             frames: Cell::new(None),
         }
     }
@@ -152,10 +158,11 @@ fn review(broker: &Rc<Broker>, connections: &Rc<Connections>, connection: &Rc<Co
     let now = session.last_progress();
     let is_heavy = traffic >= broker.config.heavy_traffic_min.unwrap_or(HEAVY_TRAFFIC_MIN);
     let heavy_traffic = if is_heavy { traffic } else { 0 };
-    departure.history.update(|history| MoveHistory { heavy_traffic, ..history });
+    let history = MoveHistory { heavy_traffic, ..departure.history.get() };
+    departure.history.set(history);
     connections.heavy.report(*key, heavy_traffic, now);
     let favourite = session.affinity.take();
-    let may_spread = is_heavy && broker.shards > 1 && now >= departure.may_spread_from;
+    let may_spread = is_heavy && broker.shards > 1 && now.since(departure.arrived) >= history.crowding_pause();
     let is_crowded = may_spread && spreads_traffic(traffic, connections.heavy.traffic(now), 0);
     let has_reason = is_crowded || favourite.is_some_and(|shard| shard != broker.shard.cx.id);
     if has_reason && matches!(departure.stage.get(), Stage::Stays) && !session.affinity.is_bound.get() {
@@ -232,14 +239,14 @@ fn detach_from_shard(
     let session = Rc::into_inner(session)?;
     let (read, received) = frames.into_parts();
     let accepted = Accepted::unbind(read, write).ok()?;
-    let (listener, history) = (session.listener, departure.history.get());
+    let listener = session.listener;
     let moving = Moving {
         fetch_session: session.fetch_session.carry(broker.config.injected),
         session: session.carry(broker.config.injected),
         received,
         opened,
         from: broker.shard.cx.id,
-        history: MoveHistory { move_count: history.move_count.saturating_add(1), ..history },
+        history: departure.history.get().after_move(broker.rt.now().since(departure.arrived)),
     };
     Some(ClientConnection { accepted, listener, moving: Some(Box::new(moving)) })
 }
@@ -252,5 +259,11 @@ mod tests {
     fn each_move_doubles_the_pause_up_to_its_limit() {
         let pause = |move_count| MoveHistory { heavy_traffic: 0, move_count }.crowding_pause().as_secs();
         assert_eq!([0, 1, 2, 8, 9, u32::MAX].map(pause), [1, 2, 4, 256, 300, 300]);
+        let after = |seconds| MoveHistory { heavy_traffic: 0, move_count: 9 }.after_move(Duration::from_secs(seconds));
+        assert_eq!(
+            [310, 3_600].map(|seconds| after(seconds).crowding_pause().as_secs()),
+            [300, 2],
+            "a long stay resets it"
+        );
     }
 }

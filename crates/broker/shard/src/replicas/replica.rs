@@ -387,7 +387,7 @@ impl Leading {
             let delay_max = if is_trimmed {
                 // A client's DeleteRecords may wait for the followers.
                 Duration::ZERO
-            } else if self.leader.replica_status().has_spare_member() {
+            } else if self.leader.replica_status().would_outlast_leader() {
                 limits::HIGH_WATERMARK_DELAY_MAX
             } else {
                 limits::HIGH_WATERMARK_DELAY_AT_MIN_ISR

@@ -37,9 +37,11 @@ impl ReplicaStatus<'_> {
         !self.0.meets_min(|replica| replica.is_member)
     }
 
-    /// Whether the committed ISR would still be large enough for acks=-1 with one member less.
-    pub fn has_spare_member(&self) -> bool {
-        self.isr_size() > self.0.effective_min()
+    /// Whether the committed ISR would probably still be large enough for acks=-1 after the failure that ends this
+    /// leadership. The loss of a rack may take half of the members, and that of a site even more.
+    pub fn would_outlast_leader(&self) -> bool {
+        let spans_sites = self.0.others.iter().any(|replica| replica.mode == Mode::Distant);
+        !spans_sites && self.isr_size().div_ceil(2) >= self.0.effective_min()
     }
 
     /// Whether a synchronous replica is out of sync, other than one that is being added.
