@@ -2,7 +2,7 @@
 //!
 //! *Why* they compare pairs of deliveries: responses reach the members in any order, and a leader that has been replaced
 //! may still deliver. A fetch whose response is lost may have used up one delivery of any record, but the last
-//! delivery of only one.
+//! delivery of only one. Second deliveries after a release are the exception, because they do not come alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -138,7 +138,8 @@ pub(crate) fn check_all(history: &History, delivery_limit: i16) -> Result<()> {
             let attempts_left = (delivery_limit - deliveries.iter().map(|it| it.count).max().unwrap_or(0)) as usize;
             let is_finished = attempts_left == 0 || deliveries.iter().any(|it| it.verdict != Verdict::None);
             if !is_finished && !history.keys.is_superseded(offset, record) {
-                given_up_unseen += 1;
+                let came_alone = delivery_limit != 2 || !pass.released.contains(&offset);
+                given_up_unseen += usize::from(came_alone);
                 ensure!(
                     attempts_left.max(given_up_unseen) <= *unanswered,
                     "the group has passed {record} at offset {offset} after {deliveries:?} and {unanswered} lost responses"
@@ -189,5 +190,10 @@ mod tests {
         history.queue.deliveries(1)[0].verdict = Verdict::Sent;
         assert!(check_all(&history, 2).is_ok());
         assert!(check_all(&history, 3).is_err());
+        history.queue.deliveries(1)[0].verdict = Verdict::None;
+        history.queue.on_released(1..3);
+        assert!(check_all(&history, 2).is_ok(), "released records come together");
+        history.queue.unanswered = 0;
+        assert!(check_all(&history, 2).is_err());
     }
 }

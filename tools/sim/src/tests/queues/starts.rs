@@ -71,6 +71,13 @@ fn a_broker_that_has_not_yet_heard_of_earliest_skips_nothing() {
         cluster.configure_group(&[("share.auto.offset.reset", "latest")]);
         cluster.cut(controller, if leader_lags { leader } else { coordinator });
         cluster.alter_group(&[("share.auto.offset.reset", "earliest")]);
+        if leader_lags {
+            // A coordinator that lagged too would catch up and store the start itself, and the leader would not choose one.
+            let version = cluster.image().version();
+            cluster.until("the coordinator has heard", |it| {
+                it.image_of(coordinator).is_some_and(|it| it.version() >= version)
+            });
+        }
         cluster.heartbeat(coordinator, 0);
         if leader_lags {
             let worker = cluster.worker(leader, 0);
