@@ -24,7 +24,7 @@ use crate::check::replicas::{check_complete, check_copies, check_epochs, check_e
 use crate::check::{
     Breach, Checker, balance, compaction, deleted, keys, nothing_lost, placed, queue, sequence, tier, windows,
 };
-use crate::mix::{Feature, Mix};
+use crate::mix::{Feature, Mix, Tiered};
 use crate::operator::Slip;
 use crate::process::Running;
 use crate::replicas::{self, Journals, ReplicaLog};
@@ -86,6 +86,16 @@ impl Audit {
 
     pub(crate) fn on_records_lost(&mut self, machine: MachineId) {
         self.restored.insert(machine);
+    }
+
+    /// The operator deletes this topic, and will undelete it.
+    pub(crate) fn on_topic_deleted(&self, name: &str) {
+        for topic in self.topics.iter().filter(|topic| topic.mix.name == name && topic.mix.tiered != Tiered::Never) {
+            for index in 0..topic.mix.partitions {
+                let history = &mut *topic.history(index).borrow_mut();
+                history.tiered_undeletion_from = history.tiered_undeletion_from.or(Some(history.told_end()));
+            }
+        }
     }
 
     pub(crate) fn on_failover(&mut self, electable: Electable) {

@@ -53,6 +53,8 @@ pub(crate) struct History {
     deleted_ends: BTreeMap<i64, i64>,
     acknowledged_end: i64,
     pub deleted: Deleted,
+    /// For a tiered topic that was deleted and undeleted: the end of the records that clients knew when it was deleted.
+    pub tiered_undeletion_from: Option<i64>,
     pub keys: Keys,
     pub queue: Queue,
 }

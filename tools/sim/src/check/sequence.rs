@@ -2,11 +2,12 @@
 //! are in the partition in this order, each once. Values may be missing only where records were deleted before a
 //! consumer read them.
 //!
-//! There is one exception. A replica that copies the log anew from its start learns of deleted batches only from its
-//! leader, and a crash before its next snapshot loses that. If it then leads, it writes a retry again.
+//! There are two exceptions. A replica that copies the log anew from its start learns of deleted batches only from its
+//! leader, and a crash before its next snapshot loses that. If it then leads, it writes a retry again. And the
+//! leader of an undeleted topic writes a producer's retries again, once, if only the store still has the originals.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
@@ -18,6 +19,7 @@ pub(crate) fn check(history: &History, is_replicated: bool) -> Result<()> {
     let deleted_end = history.deleted.possible_end();
     // By producer: the number that must come next, and the offset of the one before it.
     let mut next: BTreeMap<&str, (u64, i64)> = BTreeMap::new();
+    let mut repeated_after_undeletion = BTreeSet::new();
     for (offset, record) in history.told() {
         let name = record.name().filter(|name| name.starts_with('i'));
         let Some((producer, number)) = name.and_then(|name| name.split_once('-')) else { continue };
@@ -26,7 +28,11 @@ pub(crate) fn check(history: &History, is_replicated: bool) -> Result<()> {
         let is_allowed = match number.cmp(&due) {
             Ordering::Equal => true,
             Ordering::Greater => previous < deleted_end,
-            Ordering::Less => is_replicated && previous < history.deleted_end_when_told(*offset),
+            Ordering::Less if is_replicated && previous < history.deleted_end_when_told(*offset) => true,
+            Ordering::Less => {
+                history.tiered_undeletion_from.is_some_and(|from| *offset >= from)
+                    && repeated_after_undeletion.insert(producer)
+            }
         };
         ensure!(is_allowed, "offset {offset} holds {record} where {producer}-{due} is due");
     }
@@ -43,6 +49,18 @@ mod tests {
         assert!(check(&History::of(&["i0-0", "i1-0", "p2-7", "a=", "i0-1"]), true).is_ok());
         assert!(check(&History::of(&["i0-0", "i0-0"]), true).is_err());
         assert!(check(&History::of(&["i0-0", "i0-2"]), true).is_err());
+    }
+
+    #[test]
+    fn the_undeletion_of_a_tiered_topic_excuses_one_later_repetition() {
+        let undeleted = |from, records: &[&str]| {
+            let mut history = History::of(records);
+            history.tiered_undeletion_from = Some(from);
+            check(&history, true).is_ok()
+        };
+        assert!(undeleted(1, &["i0-0", "i0-0"]));
+        assert!(!undeleted(2, &["i0-0", "i0-0"]));
+        assert!(!undeleted(1, &["i0-0", "i0-0", "i0-0"]));
     }
 
     #[test]

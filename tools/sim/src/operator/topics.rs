@@ -21,6 +21,7 @@ impl Operator<'_> {
         let id = self.image().topic_by_name(name).expect("the cluster is whole").id;
         self.log(format_args!("deletes {name}"));
         self.run.status.on_deleted(name, u64::MAX);
+        self.run.audit.on_topic_deleted(name);
         self.ask(broker, requests::delete_topic(name).with_timeout_ms(TIMEOUT_MS), 5)?;
         self.pause(1..2_000)?;
         if self.run.world.chance(2) {
