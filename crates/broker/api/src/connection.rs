@@ -166,7 +166,7 @@ impl Connections {
 }
 
 impl Connection {
-    fn new(key: usize, session: Rc<Session>, memory: &ShardMemory, now: Monotonic) -> Connection {
+    fn new(key: usize, session: Rc<Session>, history: MoveHistory, memory: &ShardMemory, now: Monotonic) -> Connection {
         session.on_progress(now);
         Connection {
             key,
@@ -178,7 +178,7 @@ impl Connection {
             end: Notify::default(),
             client_left: Cell::new(false),
             is_close_counted: Cell::new(false),
-            departure: Departure::new(MoveHistory::default(), now),
+            departure: Departure::new(history, now),
             opened: now,
         }
     }
@@ -224,11 +224,7 @@ pub(crate) async fn serve(
     let (read, write) = accepted.limit_unsent(unsent_bytes).and_then(|()| accepted.bind()).inspect_err(lost).ok()?;
     write.set_buffers(settings.socket_send_buffer_bytes, settings.socket_receive_buffer_bytes);
     let key = connections.open.borrow().vacant_key();
-    let connection = Rc::new(Connection {
-        opened,
-        departure: Departure::new(history, now),
-        ..Connection::new(key, session, &connections.memory, now)
-    });
+    let connection = Rc::new(Connection { opened, ..Connection::new(key, session, history, &connections.memory, now) });
     connections.open.borrow_mut().insert(connection.clone());
     connections.heavy.report(key, history.heavy_traffic, now);
     broker.metrics.connection_opened();

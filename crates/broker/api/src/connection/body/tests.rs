@@ -12,6 +12,7 @@ use runtime::sim::SimRuntime;
 
 use super::*;
 use crate::Session;
+use crate::connection::moves::MoveHistory;
 
 const SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
@@ -53,8 +54,13 @@ impl Rig {
             let (_client_read, write) = accepted.expect("it connects").bind().expect("it is ours");
             rt.spawn(send(rt.clone(), write, bytes, piece));
             let begun = rt.now();
-            let connection =
-                Connection::new(0, Rc::new(Session::new(0, address)), &ShardMemory::new(u64::MAX, 1), begun);
+            let connection = Connection::new(
+                0,
+                Rc::new(Session::new(0, address)),
+                MoveHistory::default(),
+                &ShardMemory::new(u64::MAX, 1),
+                begun,
+            );
             let mut frames = FrameReader::new(read, usize::MAX).with_buffers(Budget::new(MIB));
             let read = memory.receive(&rt, &connection, &mut frames, (true, bytes)).await;
             let read = read.map(|_permit| assert_eq!(frames.buffered(), bytes));
@@ -131,7 +137,7 @@ fn slow_clients_delay_no_others() {
 #[test]
 fn a_lone_produce_request_with_few_partitions_passes_those_that_wait_for_memory() {
     let (rig, session) = (Rig::new(), Rc::new(Session::new(0, SocketAddr::from((CLIENT, 1)))));
-    let connection = Connection::new(0, session, &ShardMemory::new(u64::MAX, 1), rig.rt.now());
+    let connection = Connection::new(0, session, MoveHistory::default(), &ShardMemory::new(u64::MAX, 1), rig.rt.now());
     let admit = |bytes, decoded_bytes| {
         futures_util::FutureExt::now_or_never(rig.memory.admit_produce(&connection, bytes, decoded_bytes, None))
     };
