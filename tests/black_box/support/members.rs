@@ -19,7 +19,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::{Message, Offset, TopicPartitionList};
 
-use super::background::{Stop, Worker};
+use super::background::{Offsets, Stop, Worker};
 use super::eventually;
 use super::load::{LIMIT, QUICK_RECONNECT, config, config_with, read_all};
 use progress::Progress;
@@ -57,6 +57,9 @@ struct Context {
     /// librdkafka still reports assignments to a consumer that is closing, but does not accept them.
     is_closing: AtomicBool,
     member: usize,
+    /// The highest positions that the member has had. It never commits less, because librdkafka 2.12 may go back to the
+    /// start of a partition: it repeats a ListOffsets that a rebalance has outdated, even after it has begun to fetch.
+    reached: Offsets,
     ledger: Arc<Ledger>,
 }
 
@@ -114,9 +117,11 @@ impl Ledger {
     fn commit(&self, consumer: &BaseConsumer<Context>) {
         let Ok(positions) = consumer.position() else { return };
         let mut offsets = TopicPartitionList::new();
-        for at in positions.elements().iter().filter(|at| matches!(at.offset(), Offset::Offset(_))) {
+        for at in positions.elements() {
+            let Offset::Offset(position) = at.offset() else { continue };
+            let reached = consumer.context().reached.raise(at.partition() as usize, position).max(position);
             offsets
-                .add_partition_offset(at.topic(), at.partition(), at.offset())
+                .add_partition_offset(at.topic(), at.partition(), Offset::Offset(reached))
                 .expect("an offset that is not negative");
         }
         if offsets.count() == 0 {
@@ -185,7 +190,8 @@ impl Group {
         let member = self.next_member.fetch_add(1, Ordering::SeqCst);
         let mut config = config_with(&self.bootstrap, &[&[("group.id", &self.name)], settings, &QUICK_RECONNECT]);
         config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
-        let context = Context { is_closing: AtomicBool::new(false), member, ledger: Arc::clone(&self.ledger) };
+        let reached = Offsets::new(&vec![0; self.committed.len()]);
+        let context = Context { is_closing: AtomicBool::new(false), member, reached, ledger: Arc::clone(&self.ledger) };
         let consumer: BaseConsumer<Context> = config.create_with_context(context).expect("the settings are valid");
         consumer.subscribe(&[&self.topic]).expect("a subscription");
         Member(Worker::spawn(move |stop| consume(&consumer, stop)))
