@@ -400,6 +400,7 @@ fn assignment(id: PartitionId, partition: &Partition, image: &Image) -> Assignme
         is_adding: partition.adding.contains(broker),
         is_removing: partition.removing.contains(broker),
         mode: mode(broker),
+        fails_with_leader: partition.leader.is_some_and(|leader| image.fail_together(partition, leader, *broker)),
         live_as: image
             .brokers()
             .get(broker)

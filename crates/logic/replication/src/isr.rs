@@ -46,6 +46,8 @@ pub struct AssignedReplica {
     /// Is such a reassignment removing it?
     pub is_removing: bool,
     pub mode: Mode,
+    /// Would the loss of the leader's rack or site take it too?
+    pub fails_with_leader: bool,
     /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
     pub live_as: Option<BrokerEpoch>,
 }
@@ -147,15 +149,16 @@ impl Isr {
         let is_reassigned =
             std::mem::replace(&mut self.reassigned_epoch, assignment.reassigned_epoch) != self.reassigned_epoch;
         let before = std::mem::take(&mut self.others);
-        for &AssignedReplica { broker, in_sync, is_eligible_leader, is_adding, is_removing, mode, live_as } in
-            &assignment.replicas
-        {
+        for assigned in &assignment.replicas {
+            let AssignedReplica { broker, in_sync, is_eligible_leader, is_adding, is_removing, mode, live_as, .. } =
+                *assigned;
             if broker != self.me.broker {
                 // The leader may have skipped the metadata in which this broker had no replica, and deleted its records.
                 let may_be_new = is_reassigned && is_adding && !in_sync;
                 let known = before.iter().find(|replica| replica.broker == broker && !may_be_new).copied();
                 let mut replica = known.unwrap_or_else(|| Replica::new(broker));
                 (replica.is_adding, replica.is_removing, replica.mode) = (is_adding, is_removing, mode);
+                replica.fails_with_leader = assigned.fails_with_leader;
                 replica.set_member(in_sync, high_watermark, now);
                 replica.set_eligible_leader(is_eligible_leader);
                 replica.live_as = live_as;

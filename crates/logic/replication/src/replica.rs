@@ -104,6 +104,7 @@ pub(super) struct Replica {
     pub(super) is_adding: bool,
     pub(super) is_removing: bool,
     pub(super) mode: Mode,
+    pub(super) fails_with_leader: bool,
     pub(super) flushed_end: Option<i64>,
     /// The replica has durably deleted the records below this offset.
     pub(super) log_start: i64,
@@ -148,6 +149,7 @@ impl Replica {
             is_adding: false,
             is_removing: false,
             mode: Mode::Local,
+            fails_with_leader: false,
             flushed_end: None,
             log_start: 0,
             is_caught_up: false,

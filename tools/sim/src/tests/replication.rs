@@ -357,16 +357,23 @@ fn a_former_leader_closes_the_connection_of_a_producer_without_acks() {
 
 #[test]
 fn a_new_leader_with_too_few_replicas_in_sync_serves_what_was_acknowledged_shortly_before() {
-    // Half of the replicas fail together, as those of a rack do.
-    for (replica_count, min_insync) in [(2, "2"), (4, "3")] {
-        let mut cluster = Cluster::ready(1, &[1; 5]);
-        let [_, others @ ..] = cluster.controller_and_others::<5>();
-        let (lost, left) = others[..replica_count].split_at(replica_count / 2);
-        cluster.create_topic(1, &others[..replica_count], &[("min.insync.replicas", min_insync)]);
+    // The racks of the replicas, how many of them fail together with the first, and `min.insync.replicas`.
+    let cases: [(&[&str], usize, &str); 4] = [
+        (&["a", "a"], 1, "2"),
+        (&["a", "a", "b"], 2, "2"),
+        (&["a", "a", "b", "b"], 2, "3"),
+        (&["east/a", "east/b", "west/a"], 2, "2"),
+    ];
+    for (racks, lost_count, min_insync) in cases {
+        let rack = |number: usize| racks.get(number - 1).map(|rack| (*rack).to_owned());
+        let mut cluster = Cluster::ready_with(1, &[1; 5], |broker| broker.rack = rack(broker.number));
+        let replicas = Vec::from_iter(1..=racks.len() as i32);
+        let (lost, left) = replicas.split_at(lost_count);
+        cluster.create_topic(1, &replicas, &[("min.insync.replicas", min_insync)]);
         assert_eq!(cluster.produce(lost[0], 0, b"last", ALL), Ok(0));
         cluster.pass(50 * MS);
         lost.iter().for_each(|broker| cluster.crash(*broker, Crash::Kill));
         cluster.until_led(left[0], 0);
-        assert_eq!(cluster.read(left[0], 0).expect("it leads"), ["last"]);
+        assert_eq!(cluster.read(left[0], 0).expect("it leads"), ["last"], "{racks:?}");
     }
 }

@@ -37,11 +37,10 @@ impl ReplicaStatus<'_> {
         !self.0.meets_min(|replica| replica.is_member)
     }
 
-    /// Whether the committed ISR would probably still be large enough for acks=-1 after the failure that ends this
-    /// leadership. The loss of a rack may take half of the members, and that of a site even more.
+    /// Whether the committed ISR would still be large enough for acks=-1 after the loss of the leader's rack or site.
     pub fn would_outlast_leader(&self) -> bool {
-        let spans_sites = self.0.others.iter().any(|replica| replica.mode == Mode::Distant);
-        !spans_sites && self.isr_size().div_ceil(2) >= self.0.effective_min()
+        let survivors = self.0.others.iter().filter(|replica| replica.is_member && !replica.fails_with_leader);
+        survivors.count() >= self.0.effective_min()
     }
 
     /// Whether a synchronous replica is out of sync, other than one that is being added.

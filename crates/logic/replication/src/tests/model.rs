@@ -97,6 +97,7 @@ impl Model {
                 in_sync,
                 is_eligible_leader: false,
                 is_adding: false,
+                fails_with_leader: false,
                 is_removing: false,
                 live_as,
             }

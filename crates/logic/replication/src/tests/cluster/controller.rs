@@ -37,6 +37,7 @@ impl Controller {
             in_sync: self.isr.contains(&b),
             is_eligible_leader: false,
             is_adding: false,
+            fails_with_leader: false,
             is_removing: false,
             live_as: (!self.fenced[b]).then_some(self.incarnations[b]),
         });

@@ -168,6 +168,7 @@ impl Stage {
             in_sync: self.isr.contains(broker),
             is_eligible_leader: self.elr.contains(broker),
             is_adding: self.adding.contains(broker),
+            fails_with_leader: false,
             is_removing: self.removing.contains(broker),
             live_as: self.live[broker],
         };
