@@ -13,7 +13,7 @@ use project::workspace;
 
 use crate::long_tests::Tests;
 
-const PREVIOUS_RELEASE: &str = "53c210fa";
+const PREVIOUS_RELEASE: &str = "06ce6cb8";
 
 /// Arguments of `cargo xtask upgrade`.
 #[derive(Args)]
