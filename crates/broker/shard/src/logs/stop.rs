@@ -60,14 +60,15 @@ impl Logs {
                 return None;
             }
             let table = &mut *self.replicas.table_mut();
-            let log = &mut table.get_mut(id)?.log;
+            let replica = table.get_mut(id).filter(|replica| dir.holds(replica))?;
             if closing {
-                log.start_closing();
+                replica.log.start_closing();
             }
-            log.maintenance_plan(self.cx.monotonic_ms())
+            // The pass keeps the replica from being opened anew, as in another directory, before the step has ended.
+            replica.log.maintenance_plan(self.cx.monotonic_ms()).map(|step| (step, replica.at_work.enter()))
         };
         let mut plan = next(true);
-        while let Some(step) = plan {
+        while let Some((step, _at_work)) = plan {
             let claim = claim_drive_budget(dir, &step);
             or(claim.admitted(), self.cx.rt.sleep_until(until)).await;
             if self.cx.rt.now() >= until {
