@@ -179,7 +179,11 @@ fn the_limit_acts_on_a_replaced_disk_of_an_aged_cluster() {
     cluster.age(4, &of_node(4));
     let (bootstrap, dir) = (cluster.bootstrap(), cluster[3].data_dir());
     eventually(LIMIT, "the new disk holds its replicas", || (!dir.join("refilling").exists()).then_some(()));
+    let empty_share = used_share(&cluster, &dir);
     (0..240).for_each(|_| cluster.produce(2, "t", 0, -1, &VALUE));
+    eventually(LIMIT, "the metrics show the records", || {
+        (used_share(&cluster, &dir) > empty_share + 0.42).then_some(())
+    });
 
     let limit = (100.0 * used_share(&cluster, &dir)) as u32 - 5;
     let set_policy = |policy| {
