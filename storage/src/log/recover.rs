@@ -134,6 +134,7 @@ impl<'a> Recovery<'a> {
             }
         }
         self.epochs.truncate_from_end(self.end_offset + 1);
+        self.read_missing_epoch().await?;
         self.rebuilds_aborts |= self.has_only_segment_files() && self.producers.transactions_start().is_some();
         // An interrupted truncation may have left a file with entries beyond the end. It must be kept up to date.
         let files = &self.found.abort_indexes;
@@ -145,6 +146,23 @@ impl<'a> Recovery<'a> {
         self.finish().await?;
         self.trim_epoch_checkpoint().await?;
         self.replace_useless_snapshots().await
+    }
+
+    /// Scans the last records again if their leader epoch is not known, which a follower cannot do without. The saved
+    /// epochs lack it if the log was trimmed to its end, and a crash has undone that, or if their file is damaged.
+    async fn read_missing_epoch(&mut self) -> Result<(), OpenError> {
+        let end_offset = self.end_offset;
+        let is_missing = end_offset > self.known.log_start_offset && self.epochs.epoch_at(end_offset - 1).is_none();
+        let last_base =
+            self.found.segments.iter().map(|(base, _)| *base).rfind(|base| is_missing && *base < end_offset);
+        let Some(last_base) = last_base else { return Ok(()) };
+        self.load_saved_state().await?;
+        let without_records = std::mem::take(&mut self.epochs);
+        self.end_offset = self.end_offset.min(last_base);
+        self.scan_to_log_end().await?;
+        without_records.entries().iter().for_each(|(epoch, start_offset)| self.epochs.assign(*epoch, *start_offset));
+        self.epochs.truncate_from_end(self.end_offset + 1);
+        Ok(())
     }
 
     /// Overwrites the bytes after the log's end with zeros, flushes the scanned segments, and reads the partial last

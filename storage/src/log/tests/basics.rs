@@ -1,5 +1,6 @@
 //! Append, flush, read, reopen.
 
+use model::LeaderEpoch;
 use records::batch::assign;
 
 use super::rig::{Rig, batch};
@@ -43,6 +44,24 @@ fn flushed_batches_survive_power_loss_and_others_may_not() {
         rig.flush_all();
         rig.crash(seed + 1);
         rig.check();
+    }
+}
+
+#[test]
+fn the_epoch_of_the_last_record_is_found_again_if_the_saved_epochs_lack_it() {
+    let mut rig = Rig::new(1, LogConfig::default());
+    (0..3).for_each(|_| _ = rig.append(&batch(1, 100, 1_000, 0)).expect("appended"));
+    rig.flush_all();
+    rig.log().start_closing();
+    rig.maintain();
+    rig.checkpoint();
+    rig.known.epoch_changes.clear();
+    let mut trimmed = rig.log().epochs().clone();
+    trimmed.truncate_from_start(3);
+    for text in [trimmed.to_text(), "damaged".to_owned()] {
+        rig.sim.set_file_bytes(&rig.path("leader-epoch-checkpoint"), text.as_bytes());
+        rig.kill(1);
+        assert_eq!(rig.log().epochs().epoch_at(2), Some(LeaderEpoch(0)), "{text}");
     }
 }
 
