@@ -153,11 +153,12 @@ impl Work<'_> {
             ListOffsetsTopic::default().with_name(self.client.topic_name()).with_partitions(partitions.collect());
         let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
         let answer = self.session.wire.ask(&request, 5).await?;
-        answer
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .try_for_each(|part| succeeded(part.error_code).context("ListOffsets"))
+        for part in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+            succeeded(part.error_code).context("ListOffsets")?;
+            // The group skips what retention has deleted, which no other client may have seen yet.
+            self.client.topic.history(part.partition_index).borrow_mut().deleted.on_trimmed(part.offset);
+        }
+        Ok(())
     }
 
     fn on_acknowledged(&mut self, partition: i32, acks: &BTreeMap<i64, Ack>, error_code: i16, sent_ns: u64) {
