@@ -39,6 +39,7 @@ use model::PartitionId;
 use runtime::local::Pulse;
 use storage::data_dir::DataDir;
 use storage::data_dir::places::Places;
+use storage::disk::Device;
 use uuid::Uuid;
 
 use crate::server::{Setup, World};
@@ -80,14 +81,27 @@ struct Directory {
     aside_bytes: Cell<u64>,
     /// Whether it began empty, and has yet to hold all its replicas.
     is_refilling: Cell<bool>,
+    /// Its device, and the bytes that were written to that at the last look.
+    written: Cell<Option<(Device, u64)>>,
     metrics: Arc<DirectoryMetrics>,
 }
 
 impl Directory {
     fn new(path: PathBuf, data_dir: Option<DataDir>) -> Directory {
         let metrics = Arc::new(DirectoryMetrics { path: path.display().to_string(), ..DirectoryMetrics::default() });
-        let (failure, usage, is_nearly_full, free_bytes, aside_bytes, is_refilling) = Default::default();
-        Directory { path, data_dir, failure, usage, is_nearly_full, free_bytes, aside_bytes, is_refilling, metrics }
+        let (failure, usage, is_nearly_full, free_bytes, aside_bytes, is_refilling, written) = Default::default();
+        Directory {
+            path,
+            data_dir,
+            failure,
+            usage,
+            is_nearly_full,
+            free_bytes,
+            aside_bytes,
+            is_refilling,
+            written,
+            metrics,
+        }
     }
 
     fn id(&self) -> Option<Uuid> {

@@ -4,6 +4,7 @@
 //! is called by a task of its own, so a blocked shard delays no other. With one directory, a shard is called only
 //! after a change.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use config::running::Running;
@@ -20,6 +21,7 @@ use super::{Directories, Directory};
 impl Directories {
     /// Takes a first look, and starts the tasks. They run until the shards stop.
     pub(crate) async fn watch(self: &Rc<Self>, mesh: &Mesh) {
+        self.find_devices().await;
         self.look(self.limit()).await;
         self.world.rt.spawn(self.clone().look_regularly());
         self.world.rt.spawn(self.clone().free_regularly(mesh.clone()));
@@ -33,6 +35,22 @@ impl Directories {
         Limit::of(&Running::of(&self.setup.config, &self.node.image(), self.setup.config.process.node_id).broker())
     }
 
+    /// Chooses one directory on each block device to count the device's writes.
+    async fn find_devices(&self) {
+        let (disk, mut known) = (&self.world.disk, BTreeSet::new());
+        for dir in self.all.iter().filter(|dir| dir.working().is_some()) {
+            let device = disk.device(&dir.path).await.ok().filter(|device| known.insert(*device));
+            dir.written.set(device.and_then(|device| Some((device, disk.written_bytes(device)?))));
+        }
+    }
+
+    fn count_written(&self, dir: &Directory) {
+        let Some((device, before)) = dir.written.get() else { return };
+        let Some(bytes) = self.world.disk.written_bytes(device) else { return };
+        dir.written.set(Some((device, bytes)));
+        dir.metrics.written.add(bytes.saturating_sub(before));
+    }
+
     async fn look_regularly(self: Rc<Self>) {
         while !self.setup.stop.is_raised() {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
@@ -43,6 +61,7 @@ impl Directories {
     async fn look(&self, limit: Option<Limit>) {
         for (index, dir) in self.all.iter().enumerate() {
             let Some(data_dir) = dir.working() else { continue };
+            self.count_written(dir);
             self.check_in_place(dir, data_dir, index == 0).await;
             if dir.working().is_some()
                 && let Ok(space) = data_dir.disk().space(&dir.path).await

@@ -102,6 +102,14 @@ impl Disk {
             Disk::Sim(sim) => Ok(sim.at(path).0),
         }
     }
+    /// The bytes that the kernel has written to `device`, for any program, and with those of the file system itself.
+    /// `None` if it is no block device. The call does not touch the device.
+    pub fn written_bytes(&self, device: Device) -> Option<u64> {
+        match self {
+            Disk::Ring => write_cache::written_bytes(device),
+            Disk::Sim(sim) => (device == (0, 0)).then(|| sim.written_bytes()),
+        }
+    }
     /// From now on, a failed flush of `device` makes only the later flushes of that device fail, and is not reported by
     /// [`Disk::flush_failed`]. A simulated disk that is mounted is always isolated.
     pub fn isolate(&self, device: Device) {

@@ -1,14 +1,23 @@
-//! Shares a drive between the shards, and keeps the drive's queue short, because the write for a produce request waits
-//! behind everything in that queue. Background work must first get a [`Claim`] on a budget of bytes in flight.
+//! The scheduler of a drive. It keeps the drive's queue short, because the write for a produce request waits behind
+//! everything in that queue.
+//!
+//! ```text
+//! background work ── claim ──► queue ──► admission ──► the drive ◄── flush cycles
+//!   (a class of `work`)                     ▲            │    │           ▲
+//!                                           └── budget ◄─┘    └► interval ┘
+//! ```
 //!
 //! *Which core*: all shards share a [`Drive`], each through its own [`DriveHandle`].
 //! *Invariants*: a flush cycle waits neither for the budget nor for the lock. The holder of an admitted [`Claim`] waits
 //! for no other claim, and for no client: a future with a claim is polled until it ends or is dropped.
-//! *Not here*: how much the drive takes (`gauge`), whose turn it is (`budget`), sharing a shard's processor (its pacer).
+//! *Not here*: sharing a shard's processor (the shard).
 //! *Why* a lock: background work takes it a few times for each operation, which costs less than a message would.
 
+mod admission;
 mod budget;
-mod gauge;
+mod interval;
+mod queue;
+mod work;
 
 use std::cell::Cell;
 use std::fmt;
@@ -21,55 +30,74 @@ use std::time::Duration;
 
 use model::{Monotonic, ShardId};
 
-pub use budget::BackgroundWork;
-use budget::{Budget, ClaimId};
-use gauge::Gauge;
+use admission::Admission;
+use budget::Producers;
+use interval::CycleInterval;
+use queue::ClaimId;
+pub use work::Work;
 
 /// Every read or write counts as at least this many bytes, because drives limit operations as well as bytes per second.
 pub const OPERATION_BYTES: usize = 32 << 10;
+/// Background work gives way to producers for this long after a flush cycle.
+pub const PRODUCERS_RECENT: Duration = Duration::from_secs(1);
 
-/// The limits on background work and on flush cycles for the device of one file system. All shards share them.
+/// The scheduler for the device of one file system.
 pub struct Drive {
-    state: Mutex<GaugeAndBudget>,
-    /// Until this time, a fast flush cycle skips its report to the gauge, and so need not take the lock. The gauge only
-    /// looks for the fastest cycle of each period, and has already seen a fast one in this period.
+    shards: u32,
+    state: Mutex<State>,
+    /// Until this time, a fast flush cycle is not reported, and so need not take the lock. Only the fastest cycle of each
+    /// period matters, and this period has had a fast one.
     ignore_fast_cycles_until_ns: AtomicU64,
-    /// A copy of [`Gauge::cycle_interval`], which flush cycles read without the lock.
+    /// A copy of the interval, which flush cycles read without the lock.
     flush_cycle_interval_ns: AtomicU64,
     /// While flush cycles are spaced out: the time at which every shard may begin its next flush cycle.
     next_cycle_at_ns: AtomicU64,
 }
 
-struct GaugeAndBudget {
-    gauge: Gauge,
-    budget: Budget,
+struct State {
+    admission: Admission,
+    interval: CycleInterval,
+    /// The latest time that a shard has passed in.
+    now: Monotonic,
+    producers_until: Monotonic,
+}
+
+impl State {
+    fn producers(&self) -> Producers {
+        match self.interval.get() {
+            _ if self.now >= self.producers_until => Producers::Absent,
+            Duration::ZERO => Producers::Present,
+            interval => Producers::SpacedOut(interval),
+        }
+    }
 }
 
 impl Drive {
     pub fn new(shards: usize) -> Arc<Drive> {
+        let (admission, interval) = (Admission::default(), CycleInterval::new(shards));
         Arc::new(Drive {
-            state: Mutex::new(GaugeAndBudget { gauge: Gauge::new(shards), budget: Budget::default() }),
+            shards: shards as u32,
+            state: Mutex::new(State { admission, interval, now: Monotonic(0), producers_until: Monotonic(0) }),
             ignore_fast_cycles_until_ns: AtomicU64::new(0),
             flush_cycle_interval_ns: AtomicU64::new(0),
             next_cycle_at_ns: AtomicU64::new(0),
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, GaugeAndBudget> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adjusts the limits if the gauge's period is over, admits the claims that fit the budget now, and releases the
-    /// lock. Call this after every change of the state.
-    fn adjust_and_admit(&self, mut state: MutexGuard<'_, GaugeAndBudget>) {
-        let GaugeAndBudget { gauge, budget } = &mut *state;
-        if gauge.is_period_over() {
-            gauge.adjust_limits(budget.take_usage());
-            self.flush_cycle_interval_ns.store(gauge.cycle_interval().as_nanos() as u64, Relaxed);
-        }
-        let admitted = budget.admit_claims(gauge.budget_bytes());
+    /// Changes the state, and admits the claims that may begin afterwards. `now` is `None` if the caller has no clock.
+    fn update<T>(&self, now: Option<Monotonic>, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.lock();
+        let now = state.now.max(now.unwrap_or_default());
+        state.now = now;
+        let result = change(&mut state);
+        let admitted = state.admission.admit(now);
         drop(state);
         admitted.into_iter().for_each(Waker::wake);
+        result
     }
 }
 
@@ -110,20 +138,31 @@ impl DriveHandle {
     }
 
     /// Queues a claim for background work that reads or writes this many bytes. The work begins once it is admitted.
-    pub fn claim(&self, kind: BackgroundWork, bytes: usize) -> Claim {
+    pub fn claim(&self, work: Work, bytes: usize) -> Claim {
         let Some(access) = &self.0 else { return Claim::default() };
-        let mut state = access.drive.lock();
-        let id = state.budget.queue_claim(access.shard, kind, bytes.max(OPERATION_BYTES));
-        access.drive.adjust_and_admit(state);
+        let add = |state: &mut State| state.admission.add(access.shard, work, bytes.max(OPERATION_BYTES));
+        let id = access.drive.update(Some((access.clock)()), add);
         access.new_claims.update(|count| count + 1);
-        Claim(Some(ClaimState { access: Rc::clone(access), id, delay_checks_before: access.delay_checks.get() }))
+        let delay_checks_before = access.delay_checks.get();
+        Claim(Some(ClaimState { access: Rc::clone(access), id, delay_checks_before, timed: None }))
     }
 
-    /// Returns the number of this shard's claims that were made before the previous call, and are still unfinished.
+    /// Returns the number of this shard's claims that were made before the previous call, and are still unfinished. The
+    /// shard calls this regularly, which also ends a measurement that a stalled shard holds up.
     pub fn count_delayed_claims(&self) -> usize {
         let Some(access) = &self.0 else { return 0 };
+        access.drive.update(Some((access.clock)()), |_| ());
         access.delay_checks.update(|count| count + 1);
         access.delayed_claims.replace(access.delayed_claims.get() + access.new_claims.take())
+    }
+
+    /// The pause that gives a class no more than its share, after a step that has taken this long.
+    pub fn pause_after(&self, work: Work, step: Duration) -> Duration {
+        let Some(HandleState { drive, .. }) = self.0.as_deref() else { return Duration::ZERO };
+        let state = drive.lock();
+        let has_producers = state.producers() != Producers::Absent;
+        let queued = if has_producers { state.admission.budget().queued(work) } else { Duration::ZERO };
+        work.pause_after(step, queued, drive.shards)
     }
 
     /// Call this when a flush cycle begins. Returns the earliest time for the shard's next cycle, or `None` if the
@@ -141,25 +180,26 @@ impl DriveHandle {
     /// writes, because one device flush serves several shards.
     pub fn on_cycle_written(&self, now: Monotonic, write_time: Duration, bytes: usize) {
         let Some(HandleState { drive, .. }) = self.0.as_deref() else { return };
-        let is_fast = write_time < gauge::CYCLE_DELAY_MAX;
+        let is_fast = write_time < interval::LATE_AFTER_MIN;
         if is_fast && now.0 < drive.ignore_fast_cycles_until_ns.load(Relaxed) {
             return;
         }
         let Ok(mut state) = drive.state.try_lock() else { return };
-        state.gauge.on_flush_cycle(now, write_time, bytes);
-        if is_fast {
-            drive.ignore_fast_cycles_until_ns.store(state.gauge.period_end().0, Relaxed);
+        if std::mem::replace(&mut state.producers_until, now.after(PRODUCERS_RECENT)) < now {
+            state.interval.reset();
         }
-        drive.adjust_and_admit(state);
+        state.interval.on_cycle(now, write_time, bytes);
+        drive.flush_cycle_interval_ns.store(state.interval.get().as_nanos() as u64, Relaxed);
+        if is_fast {
+            drive.ignore_fast_cycles_until_ns.store(state.interval.period_end().0, Relaxed);
+        }
     }
 
     /// Gives up all claims of this shard, which has stopped. Its tasks may never run again to drop their claims, and
     /// the other shards would wait forever.
     pub fn on_shard_stopped(&self) {
         let Some(access) = &self.0 else { return };
-        let mut state = access.drive.lock();
-        let abandoned = state.budget.remove_shard(access.shard);
-        access.drive.adjust_and_admit(state);
+        let abandoned = access.drive.update(None, |state| state.admission.remove_shard(access.shard));
         // The wakers are dropped only after the lock is released. Dropping a waker may drop its task and the task's
         // claims, and dropping a claim takes the lock.
         drop(abandoned);
@@ -176,40 +216,51 @@ struct ClaimState {
     access: Rc<HandleState>,
     id: ClaimId,
     delay_checks_before: u64,
+    /// When the work began and ended.
+    timed: Option<(Monotonic, Monotonic)>,
 }
 
 impl Claim {
-    /// Returns `Ready` once the claim is admitted, and its work may begin.
-    pub fn poll_admitted(&self, waker: &Waker) -> Poll<()> {
-        self.0
-            .as_ref()
-            .map_or(Poll::Ready(()), |ClaimState { access, id, .. }| access.drive.lock().budget.poll(*id, waker))
+    /// Once the claim is admitted, returns how many bytes its work may transfer. Only [`Work::CatchUp`] may get fewer
+    /// than it has asked for.
+    pub fn poll_admitted(&self, waker: &Waker) -> Poll<usize> {
+        match &self.0 {
+            Some(ClaimState { access, id, .. }) => access.drive.lock().admission.poll(*id, waker),
+            None => Poll::Ready(usize::MAX),
+        }
     }
 
     pub async fn admitted(&self) {
-        poll_fn(|context| self.poll_admitted(context.waker())).await;
+        self.admitted_bytes().await;
     }
 
-    /// Waits until the claim is admitted, runs `work`, and reports its duration to the drive's gauge.
-    pub async fn run<T>(self, work: impl Future<Output = T>) -> T {
-        let Some(ClaimState { access, .. }) = &self.0 else { return work.await };
+    pub async fn admitted_bytes(&self) -> usize {
+        poll_fn(|context| self.poll_admitted(context.waker())).await
+    }
+
+    /// Waits until the claim is admitted, and runs `work`. The drive learns from the time that it takes.
+    pub async fn run<T>(mut self, work: impl Future<Output = T>) -> T {
         self.admitted().await;
+        let Some(ClaimState { access, timed, .. }) = &mut self.0 else { return work.await };
         let begun = (access.clock)();
         let output = work.await;
-        let now = (access.clock)();
-        access.drive.lock().gauge.on_background_work(now, now.since(begun));
+        *timed = Some((begun, (access.clock)()));
         output
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        let Some(ClaimState { access, id, delay_checks_before }) = &self.0 else { return };
+        let Some(ClaimState { access, id, delay_checks_before, timed }) = &self.0 else { return };
         let claims =
             if *delay_checks_before == access.delay_checks.get() { &access.new_claims } else { &access.delayed_claims };
         claims.update(|count| count - 1);
-        let mut state = access.drive.lock();
-        state.budget.remove(*id);
-        access.drive.adjust_and_admit(state);
+        access.drive.update(timed.map(|(_, ended)| ended), |state| {
+            if let Some((begun, ended)) = *timed {
+                let producers = state.producers();
+                state.admission.on_ended(ended, *id, ended.since(begun), producers);
+            }
+            state.admission.remove(*id);
+        });
     }
 }

@@ -24,6 +24,8 @@ pub struct Barrier {
     file: Option<File>,
     /// The device of the data directory, if synchronous writes are worthwhile there.
     sync_device: Option<(u32, u32)>,
+    /// See [`crate::disk::FsFacts::commits_may_be_cheap`].
+    pub commits_may_be_cheap: bool,
 }
 
 impl Barrier {
@@ -53,7 +55,8 @@ impl Barrier {
             file.share_flushes()?;
         }
         let sync_device = facts.sync_writes.then(|| file.device());
-        Ok(Barrier { file: facts.barrier_holds.then_some(file), sync_device })
+        let commits_may_be_cheap = facts.commits_may_be_cheap;
+        Ok(Barrier { file: facts.barrier_holds.then_some(file), sync_device, commits_may_be_cheap })
     }
 }
 
@@ -113,6 +116,10 @@ pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
 impl Written {
     pub fn bytes(&self) -> usize {
         self.bytes as usize
+    }
+    /// Whether a log has written into new space, so that its flush commits the file system's journal.
+    pub fn needs_commit(&self) -> bool {
+        self.logs.iter().any(FlushWritten::needs_commit)
     }
     /// Makes the writes durable.
     pub async fn flush(self, barrier: &Barrier) -> CycleOutcome {

@@ -38,7 +38,7 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::append_file::{ZEROS_BYTES, write_zeros};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, IoBuffer, OpenMode};
-use crate::drive::{BackgroundWork, DriveHandle};
+use crate::drive::{DriveHandle, Work};
 
 /// Largest size of an entry. If less than this is left in a file, the next entry goes to the other file.
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 20;
@@ -243,9 +243,7 @@ async fn zeroed_file(disk: &Disk, drive: &DriveHandle, path: &Path, bytes: u64) 
     let file = disk.open(path, OpenMode::CreateNew).await?;
     file.allocate(0..bytes).await?;
     let write = |at| {
-        drive
-            .claim(BackgroundWork::Transfer, ZEROS_BYTES as usize)
-            .run(write_zeros(&file, at..bytes.min(at + ZEROS_BYTES)))
+        drive.claim(Work::NewJournal, ZEROS_BYTES as usize).run(write_zeros(&file, at..bytes.min(at + ZEROS_BYTES)))
     };
     // Several writes run at once, because on a busy disk each write waits behind a flush cycle.
     let writes = stream::iter((0..bytes).step_by(ZEROS_BYTES as usize)).map(write).buffer_unordered(8);

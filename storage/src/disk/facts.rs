@@ -33,6 +33,9 @@ pub struct FsFacts {
     /// (force unit access), and on XFS with reflinks, where each file's flush would take a kernel thread. On
     /// ext4 without FUA it is no faster.
     pub sync_writes: bool,
+    /// Might a commit of the file system's journal cost little? It might on ext4 and XFS, if the device has no volatile
+    /// cache that the commit would have to flush.
+    pub commits_may_be_cheap: bool,
     /// Why the barrier holds, or why not, as a sentence for the log.
     pub reason: String,
 }
@@ -55,7 +58,8 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
     let Some(mount) = Mount::of(&mounts, device, path) else {
         let reason =
             format!("device {}:{} is not in mountinfo: each shard flushes its own journal", device.0, device.1);
-        return Ok(Found { facts: FsFacts { barrier_holds: false, sync_writes: false, reason }, warning: None });
+        let facts = FsFacts { barrier_holds: false, sync_writes: false, commits_may_be_cheap: false, reason };
+        return Ok(Found { facts, warning: None });
     };
     let flags = inode_flags(&reach(path))
         .map_err(|error| DiskError::new("look up", path, DiskErrorReason::Io(error.to_string())))?;
@@ -80,7 +84,8 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
         (Some(why), false) => &format!("{why}: each shard flushes its own journal"),
     };
     let reason = format!("{name} ({raid}{cache}): {how}");
-    let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, reason };
+    let commits_may_be_cheap = !is_volatile && obstacle(&mount, &options, flags.without_reflinks()).is_none();
+    let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, commits_may_be_cheap, reason };
     let warn =
         |Risk { danger, remedy }| format!("{name}, mounted at {}, {danger}. To avoid that, {remedy}", mount.point);
     Ok(Found { facts, warning: risk(&mount, &options).map(warn) })
@@ -171,6 +176,12 @@ struct InodeFlags {
     owns_blocks: bool,
 }
 
+impl InodeFlags {
+    fn without_reflinks(self) -> InodeFlags {
+        InodeFlags { owns_blocks: true, ..self }
+    }
+}
+
 fn inode_flags(directory: &Path) -> std::io::Result<InodeFlags> {
     // linux/fs.h: FS_IOC_GETFLAGS and FS_IOC_FSGETXATTR, struct fsxattr, and the flags of each; xfs_fs.h:
     // XFS_IOC_FSGEOMETRY_V4, struct xfs_fsop_geom_v4.
@@ -234,7 +245,7 @@ fn obstacle(mount: &Mount, options: &str, flags: InodeFlags) -> Option<&'static 
 /// Is a synchronous overwrite known to be durable? Without FUA, or on a cloned block, the kernel adds an fsync. That is
 /// not reliable on ext4 without a journal (fsync.rs).
 fn honours_sync_writes(mount: &Mount, options: &str, flags: InodeFlags) -> bool {
-    let in_place = obstacle(mount, options, InodeFlags { owns_blocks: true, ..flags }).is_none();
+    let in_place = obstacle(mount, options, flags.without_reflinks()).is_none();
     in_place && (mount.kind == "xfs" || has_journal(options))
 }
 

@@ -62,6 +62,8 @@ pub struct SimDiskOptions {
     pub other_ns: RangeInclusive<u64>,
     /// Time to transfer one KiB, in ns.
     pub ns_per_kib: u64,
+    /// Time for which one KiB keeps all other reads and writes waiting, in ns. With 0, the drive has no queue.
+    pub queue_ns_per_kib: u64,
     /// Space for file blocks, in bytes.
     pub capacity_bytes: Option<u64>,
     /// Size of the device's atomic write unit: 512 or 4096.
@@ -70,6 +72,8 @@ pub struct SimDiskOptions {
     pub barrier_holds: bool,
     /// Can a write bypass the cache?
     pub has_fua: bool,
+    /// What [`super::FsFacts`] says. It changes nothing about the disk.
+    pub commits_may_be_cheap: bool,
     pub read_errors_per_million: u32,
     pub write_errors_per_million: u32,
     pub flush_errors_per_million: u32,
@@ -91,10 +95,12 @@ impl Default for SimDiskOptions {
             sync_dir_ns: 20_000..=500_000,
             other_ns: 20_000..=500_000,
             ns_per_kib: 500,
+            queue_ns_per_kib: 0,
             capacity_bytes: None,
             sector_bytes: 512,
             barrier_holds: true,
             has_fua: false,
+            commits_may_be_cheap: false,
             read_errors_per_million: 0,
             write_errors_per_million: 0,
             flush_errors_per_million: 0,
@@ -188,8 +194,14 @@ impl SimDisk {
     pub fn error_count(&self) -> u64 {
         self.world.borrow().error_count
     }
+    pub fn written_bytes(&self) -> u64 {
+        self.world.borrow().written_bytes
+    }
     pub fn io_counts(&self) -> IoCounts {
         self.world.borrow().io_counts
+    }
+    pub fn set_queue_ns_per_kib(&self, ns: u64) {
+        self.world.borrow_mut().options.queue_ns_per_kib = ns;
     }
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.world.borrow_mut().options.capacity_bytes = capacity_bytes;

@@ -58,6 +58,12 @@ pub(super) fn has_fua(device: &Path) -> bool {
     WriteCache::at(device).is_volatile() && std::fs::read(queue(device).join("fua")).is_ok_and(|text| text == b"1\n")
 }
 
+pub(super) fn written_bytes(device: (u32, u32)) -> Option<u64> {
+    // The seventh number counts sectors of 512 bytes, whatever the device's own size.
+    let numbers = std::fs::read_to_string(in_sysfs(device).join("stat")).ok()?;
+    Some(512 * numbers.split_whitespace().nth(6)?.parse::<u64>().ok()?)
+}
+
 pub(super) fn is_rotational(device: &Path) -> bool {
     std::fs::read(queue(device).join("rotational")).is_ok_and(|text| text == b"1\n")
 }

@@ -1,124 +1,132 @@
-//! Admits the background work of all shards to a drive, up to a limit of bytes in flight.
+//! Learns how many bytes of background work may be in flight on a drive: enough to keep it busy, and so few that they
+//! form only a short queue. Pure: callers pass the time in.
 //!
-//! *Invariants*: the claims of each kind of work are admitted in order. More urgent kinds come first, but every kind
-//! can always use a quarter of the limit, so that none starves. A claim is admitted while the bytes in flight are below
-//! the limit, even if it then exceeds the limit. So no claim is too large.
-//! *Not here*: the limit (`gauge`).
+//! Each operation is compared with its class's *unloaded time*, which is the time of an operation that had no other
+//! background work beside it. An operation may take 2 ms longer than that, plus what its class may add, or 50 ms longer
+//! if the drive has no producers. The bytes that were in flight, times the allowed time over the real one, are the budget
+//! that would have been right. The budget moves halfway there while one budget of bytes is transferred.
+//!
+//! *Why* no fixed latency marks a drive as overloaded: an operation on a distant drive takes long without any queue.
+//! *Why* the unloaded time is measured again and again: a drive may become faster or slower, and producers fill it more
+//! or less. A budget that shrinks without helping soon admits one operation at a time, and each of those measures it.
+//! *Not here*: whose turn it is (`queue`), letting an operation run alone (`admission`).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::task::{Poll, Waker};
+use std::time::Duration;
 
-use model::ShardId;
+use model::Monotonic;
 
-/// Each kind of background work may always have a quarter of the limit in flight, however busy the other kinds are.
-const GUARANTEED_SHARE_DIVISOR: usize = 4;
+use super::Work;
 
-/// The kinds of background work, the most urgent first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BackgroundWork {
-    /// Writes of journalled batches to their logs' own files, which let the journal reuse its space.
-    WriteBack,
-    /// Reads for consumers, followers and uploads, and the writes that fill a new journal with zeros.
-    Transfer,
-    /// Writes of logs' producer snapshots and leader epochs, and the reads and writes of compaction, scrubbing and
-    /// repair.
-    Upkeep,
+const INITIAL_BYTES: f64 = (2 << 20) as f64;
+/// The queue that background work may always keep, so that a late wake-up does not leave the drive idle.
+const QUEUE_TIME: Duration = Duration::from_millis(2);
+const QUEUE_TIME_WITHOUT_PRODUCERS: Duration = Duration::from_millis(50);
+/// One fast operation shows no more than that the drive could take this many times the bytes in flight.
+const GROWTH_MAX: f64 = 2.0;
+/// The unloaded time is due again after this long, and after this many operations and unloaded times. The drive is
+/// underused for about two operations then.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
+const MEASURE_INTERVAL_OPERATIONS: u32 = 32;
+/// An unloaded time that has just risen is due this many times sooner, because the cause may be over soon.
+const DOUBT_DIVISOR: u32 = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Producers {
+    Absent,
+    Present,
+    /// Their cycles have formed a queue, which this interval is there to remove.
+    SpacedOut(Duration),
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct ClaimId {
-    kind: BackgroundWork,
-    claim_number: u64,
+/// An operation that has ended.
+pub(super) struct Operation {
+    pub(super) work: Work,
+    pub(super) bytes: usize,
+    /// The bytes in flight when it was admitted, its own included.
+    pub(super) in_flight_bytes: usize,
+    pub(super) time: Duration,
+    /// Whether it had the drive's background to itself, and was no larger than its class needs.
+    pub(super) was_alone: bool,
 }
 
-/// How much of the budget background work has used since the gauge last adjusted the limit.
-#[derive(Default)]
-pub(super) struct BudgetUsage {
-    pub(super) peak_bytes_in_flight: usize,
-    pub(super) has_any_claim_waited: bool,
+#[derive(Clone, Copy, Default)]
+struct ClassTimes {
+    unloaded: Option<Duration>,
+    /// When the unloaded time must be measured again.
+    due: Monotonic,
+    /// The operations of the class that must end before the time is due again.
+    operations_left: u32,
+    /// The time of the fastest operation. It creeps upwards, and so follows a drive that has become slower.
+    fastest: Option<Duration>,
+    /// By how much the latest operation was slower than that.
+    queued: Duration,
 }
 
-#[derive(Default)]
+impl ClassTimes {
+    fn on_measured(&mut self, now: Monotonic, time: Duration, producers: Producers) {
+        let known = self.unloaded.unwrap_or_default();
+        let time_max = match producers {
+            // Background work that took the cycles' queue for the drive's own time would keep that queue alive.
+            // Without it, an operation waits for half a round of cycles on average.
+            Producers::SpacedOut(interval) => known.max(interval / 2).max(QUEUE_TIME),
+            // One stall must not allow a long queue.
+            Producers::Absent | Producers::Present => 2 * known + QUEUE_TIME,
+        };
+        let time = *self.unloaded.insert(time.min(time_max));
+        self.postpone(now, if time > known * 5 / 4 { DOUBT_DIVISOR } else { 1 });
+    }
+
+    fn postpone(&mut self, now: Monotonic, divisor: u32) {
+        let interval = MEASURE_INTERVAL.max(self.unloaded.unwrap_or_default() * MEASURE_INTERVAL_OPERATIONS);
+        (self.due, self.operations_left) = (now.after(interval / divisor), MEASURE_INTERVAL_OPERATIONS / divisor);
+    }
+}
+
 pub(super) struct Budget {
-    queues_by_kind: [ClaimQueue; 3],
-    last_claim_number: u64,
-    usage: BudgetUsage,
-    stopped_shards: BTreeSet<usize>,
+    bytes: f64,
+    times_by_work: [ClassTimes; Work::COUNT],
 }
 
-#[derive(Default)]
-struct ClaimQueue {
-    waiting: BTreeMap<u64, QueuedClaim>,
-    admitted: BTreeMap<u64, QueuedClaim>,
-    admitted_bytes: usize,
-}
-
-struct QueuedClaim {
-    shard: ShardId,
-    bytes: usize,
-    waker: Option<Waker>,
+impl Default for Budget {
+    fn default() -> Budget {
+        Budget { bytes: INITIAL_BYTES, times_by_work: Default::default() }
+    }
 }
 
 impl Budget {
-    pub(super) fn queue_claim(&mut self, shard: ShardId, kind: BackgroundWork, bytes: usize) -> ClaimId {
-        self.last_claim_number += 1;
-        if !self.stopped_shards.contains(&shard.0) {
-            self.queues_by_kind[kind as usize]
-                .waiting
-                .insert(self.last_claim_number, QueuedClaim { shard, bytes, waker: None });
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.ceil() as usize
+    }
+
+    /// Whether the next operation of this class should run alone.
+    pub(super) fn is_measurement_due(&self, work: Work, now: Monotonic) -> bool {
+        let times = &self.times_by_work[work as usize];
+        times.operations_left == 0 && now >= times.due
+    }
+
+    /// How long the latest operation of this class has waited in the drive's queue.
+    pub(super) fn queued(&self, work: Work) -> Duration {
+        self.times_by_work[work as usize].queued
+    }
+
+    pub(super) fn postpone_measurement(&mut self, work: Work, now: Monotonic) {
+        self.times_by_work[work as usize].postpone(now, 1);
+    }
+
+    pub(super) fn on_ended(&mut self, now: Monotonic, operation: &Operation, producers: Producers) {
+        let Operation { work, bytes, in_flight_bytes, time, was_alone } = *operation;
+        let times = &mut self.times_by_work[work as usize];
+        times.operations_left = times.operations_left.saturating_sub(1);
+        let fastest = *times.fastest.insert(times.fastest.map_or(time, |known| time.min(known * 257 / 256)));
+        times.queued = time - fastest;
+        if was_alone {
+            times.on_measured(now, time, producers);
         }
-        ClaimId { kind, claim_number: self.last_claim_number }
-    }
-
-    /// Admits waiting claims while the bytes in flight are below `limit_bytes`. Returns the wakers of the tasks whose
-    /// claims were admitted.
-    pub(super) fn admit_claims(&mut self, limit_bytes: usize) -> Vec<Waker> {
-        let mut total_bytes: usize = self.queues_by_kind.iter().map(|queue| queue.admitted_bytes).sum();
-        let mut wakers = Vec::new();
-        for queue in &mut self.queues_by_kind {
-            while (total_bytes < limit_bytes || queue.admitted_bytes < limit_bytes / GUARANTEED_SHARE_DIVISOR)
-                && let Some((claim_number, mut entry)) = queue.waiting.pop_first()
-            {
-                total_bytes += entry.bytes;
-                queue.admitted_bytes += entry.bytes;
-                wakers.extend(entry.waker.take());
-                queue.admitted.insert(claim_number, entry);
-            }
-            self.usage.has_any_claim_waited |= !queue.waiting.is_empty();
-        }
-        self.usage.peak_bytes_in_flight = self.usage.peak_bytes_in_flight.max(total_bytes);
-        wakers
-    }
-
-    pub(super) fn poll(&mut self, id: ClaimId, waker: &Waker) -> Poll<()> {
-        let Some(entry) = self.queues_by_kind[id.kind as usize].waiting.get_mut(&id.claim_number) else {
-            return Poll::Ready(());
-        };
-        entry.waker = Some(waker.clone());
-        Poll::Pending
-    }
-
-    pub(super) fn remove(&mut self, id: ClaimId) {
-        let queue = &mut self.queues_by_kind[id.kind as usize];
-        queue.waiting.remove(&id.claim_number);
-        queue.admitted_bytes -= queue.admitted.remove(&id.claim_number).map_or(0, |entry| entry.bytes);
-    }
-
-    /// Removes a stopped shard's claims. Its later claims are admitted at once, and take none of the budget. Returns
-    /// the wakers of the removed claims.
-    pub(super) fn remove_shard(&mut self, shard: ShardId) -> Vec<Waker> {
-        self.stopped_shards.insert(shard.0);
-        let mut wakers = Vec::new();
-        for queue in &mut self.queues_by_kind {
-            let waiting = queue.waiting.extract_if(.., |_, entry| entry.shard == shard);
-            wakers.extend(waiting.filter_map(|(_, entry)| entry.waker));
-            queue.admitted.retain(|_, entry| entry.shard != shard);
-            queue.admitted_bytes = queue.admitted.values().map(|entry| entry.bytes).sum();
-        }
-        wakers
-    }
-
-    pub(super) fn take_usage(&mut self) -> BudgetUsage {
-        std::mem::take(&mut self.usage)
+        let Some(unloaded) = times.unloaded else { return };
+        let queue_time = if producers == Producers::Absent { QUEUE_TIME_WITHOUT_PRODUCERS } else { QUEUE_TIME };
+        let allowed = unloaded + queue_time + work.added_time(unloaded);
+        let right_bytes = in_flight_bytes as f64 * allowed.div_duration_f64(time).min(GROWTH_MAX);
+        let goal = if time <= allowed { right_bytes.max(self.bytes) } else { right_bytes.min(self.bytes) };
+        self.bytes += (goal - self.bytes) * (bytes as f64 / self.bytes).min(1.0) / 2.0;
     }
 }

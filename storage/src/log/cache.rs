@@ -28,7 +28,7 @@ use hashbrown::HashMap;
 use super::file::SegmentFile;
 use super::sparse::SparseIndex;
 use crate::disk::{BLOCK_BYTES, DiskError, IoBuffer};
-use crate::drive::{BackgroundWork, DriveHandle};
+use crate::drive::{Claim, Work};
 use growth::{Growth, Origin};
 
 /// Size of a page. A page is read as a whole.
@@ -93,14 +93,14 @@ pub(super) struct Source {
     pub(super) file: Rc<SegmentFile>,
     pub(super) key: u64,
     pub(super) end: u64,
-    /// The drive whose budget for background work a read of this file waits for. By default, reads do not wait.
-    pub(super) drive: DriveHandle,
+    /// The class in which reads wait for the drive. Without one, they do not wait.
+    pub(super) work: Option<Work>,
 }
 
 impl Source {
     /// Captures the file's current key.
     pub(super) fn new(file: &Rc<SegmentFile>, end: u64) -> Source {
-        Source { file: Rc::clone(file), key: file.key.get(), end, drive: DriveHandle::default() }
+        Source { file: Rc::clone(file), key: file.key.get(), end, work: None }
     }
 }
 
@@ -191,7 +191,7 @@ impl ReadCache {
         }
         // While this background read waits for the drive's budget, it does not mark the page as loading. An urgent read
         // of the same page, which may hold up producers, can then load the page itself and need not wait too.
-        let claim = source.drive.claim(BackgroundWork::Transfer, wanted);
+        let claim = source.work.map_or_else(Claim::default, |work| source.file.dir.drive.claim(work, wanted));
         claim.admitted().await;
         if let Some(page) = ready().await {
             return Ok(page);

@@ -84,6 +84,9 @@ impl FlushWritten {
     pub(crate) fn reused_bytes(&self) -> u64 {
         self.plan.reused.as_ref().map_or(0, |_| self.plan.bytes() as u64)
     }
+    pub(crate) fn needs_commit(&self) -> bool {
+        self.written.is_ok() && self.plan.reused.is_none()
+    }
     /// A write to a reused file fails with that of its end mark.
     pub(crate) fn on_marks_failed(&mut self, error: &DiskError) {
         if self.plan.reused.is_some() && self.written.is_ok() {
@@ -139,6 +142,10 @@ impl Log {
     pub fn has_directory(&self) -> bool {
         self.dir.is_made()
     }
+    /// About how many bytes the log's own files lack.
+    pub fn unflushed_bytes(&self) -> usize {
+        self.tail.unflushed_bytes(self.flush.files_end_offset())
+    }
     /// Whether all records are durable in the log's own files.
     pub fn is_flushed(&self) -> bool {
         self.flush.files_end_offset() == self.log_end_offset
@@ -148,10 +155,15 @@ impl Log {
     /// log's own files are up to date, or if the write must wait for an earlier write. After a shortage, the plan
     /// retries the failed write. `monotonic_ms` is the time on a monotonic clock.
     pub fn flush_plan(&mut self, monotonic_ms: i64) -> Option<FlushPlan> {
+        self.flush_plan_within(usize::MAX, monotonic_ms)
+    }
+
+    /// As [`Log::flush_plan`], for a write of about `bytes_max` at most.
+    pub fn flush_plan_within(&mut self, bytes_max: usize, monotonic_ms: i64) -> Option<FlushPlan> {
         if !self.can_write() {
             return None;
         }
-        let next = self.tail.next_to_flush(self.flush.files_end_offset());
+        let next = self.tail.next_to_flush(self.flush.files_end_offset(), bytes_max);
         let (position, mut blocks, last) = next.expect("what is not flushed is in memory");
         let file = Rc::clone(&last.file);
         let mut end_offset = last.end_offset;

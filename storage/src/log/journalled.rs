@@ -47,6 +47,10 @@ impl Log {
         let has_space = self.flush.files_end_offset() >= active.base_offset && active.bytes <= file.allocated_end.get();
         (self.needs_flush() && has_place && has_space).then(|| (active.bytes - self.next_share_position()) as usize)
     }
+    /// The size of the batch that was appended last, or 0 if the log has got none since it was opened.
+    pub fn last_batch_bytes(&self) -> usize {
+        self.tail.last_batch_bytes
+    }
     /// Does the log write over a deleted segment? Its own file then takes a write nearly as cheaply as the journal,
     /// unless it must be opened and flushed first.
     pub fn overwrites(&self) -> bool {

@@ -18,6 +18,7 @@ use super::cache::Source;
 use super::read_disk::{DiskRead, ReadAhead, Start};
 use super::tail::Runs;
 use crate::disk::DiskError;
+use crate::drive::Work;
 
 /// Maximum number of recent reads whose end positions are remembered, so that sequential readers need no search.
 const CURSORS_MAX: usize = 8;
@@ -94,9 +95,9 @@ impl ReadPlan {
         ReadPlan { kind }
     }
     /// Makes the read, and its read-ahead, wait for the drive's budget.
-    pub fn in_background(mut self) -> ReadPlan {
+    pub fn in_background(mut self, work: Work) -> ReadPlan {
         if let Kind::Disk(DiskRead { source, .. }) = &mut self.kind {
-            source.drive = source.file.dir.drive.clone();
+            source.work = Some(work);
         }
         self
     }

@@ -78,10 +78,6 @@ impl ReadAhead {
         let is_worth_it = !pages.is_empty() && cache.has_room_ahead();
         is_worth_it.then_some(ReadAhead { cache, source, pages })
     }
-    /// Splits this into one read-ahead per page.
-    pub fn by_page(self) -> impl Iterator<Item = ReadAhead> {
-        self.pages.clone().map(move |index| ReadAhead { pages: index..index + 1, ..self.clone() })
-    }
     /// Reads into the cache, all pages at the same time.
     pub async fn execute(self) {
         let pages = self.pages.clone().map(|index| self.cache.read_ahead(&self.source, index));

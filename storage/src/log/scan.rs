@@ -11,7 +11,7 @@ use model::transaction::Marker;
 use records::batch::{self, BatchHeader, CRC_START, HEADER_BYTES};
 
 use crate::disk::{BLOCK_BYTES, DiskError, File, IoBuffer};
-use crate::drive::{BackgroundWork, DriveHandle};
+use crate::drive::{DriveHandle, Work};
 
 /// Minimum and maximum size of the read window. Each window is twice as large as the previous one. A rarely used log
 /// needs only small ones: it holds just a few batches and the least space that is allocated after them.
@@ -54,6 +54,7 @@ pub(super) struct Scanner {
     pub(super) seeks_damage: bool,
     /// The drive whose budget for background work the scanner's reads wait for. By default, they do not wait.
     pub(super) drive: DriveHandle,
+    pub(super) work: Work,
 }
 
 impl Scanner {
@@ -70,6 +71,7 @@ impl Scanner {
             epochs: EpochCache::default(),
             seeks_damage: false,
             drive: DriveHandle::default(),
+            work: Work::Repair,
         }
     }
     pub(super) fn file_bytes(&self) -> u64 {
@@ -209,7 +211,7 @@ impl Scanner {
         let left = (self.file_bytes - start) as usize;
         let ahead = if left <= (2 * window_bytes).min(WINDOW_BYTES_MAX) { left } else { window_bytes };
         let wanted = ahead.max((end - start) as usize).next_multiple_of(BLOCK_BYTES);
-        let read = match self.drive.claim(BackgroundWork::Upkeep, wanted).run(self.file.read_at(start, wanted)).await {
+        let read = match self.drive.claim(self.work, wanted).run(self.file.read_at(start, wanted)).await {
             Err(error) if self.seeks_damage && !error.is_shortage() => {
                 self.read_blocks(start, wanted).await.ok_or(error)
             }

@@ -177,12 +177,15 @@ pub(super) struct Tail {
     chunks: VecDeque<Chunk>,
     /// What has been appended since the last write was planned.
     unwritten_bytes: usize,
+    /// The size of the batch that was appended last.
+    pub(super) last_batch_bytes: usize,
     readers: ReaderActivity,
 }
 
 impl Tail {
     pub(super) fn new(last: Option<Chunk>) -> Tail {
-        Tail { chunks: last.into_iter().collect(), unwritten_bytes: 0, readers: ReaderActivity::default() }
+        let chunks = last.into_iter().collect();
+        Tail { chunks, unwritten_bytes: 0, last_batch_bytes: 0, readers: ReaderActivity::default() }
     }
 
     /// First offset that is in memory; the log's end if none is.
@@ -224,6 +227,7 @@ impl Tail {
         let end = last.used + batch.len();
         let Memory::Open(buffer) = &mut last.memory else { unreachable!("the last chunk is open") };
         self.unwritten_bytes += batch.len();
+        self.last_batch_bytes = batch.len();
         self.readers.on_appended(batch.len());
         last.last_append_stamp = None;
         last.used = end;
@@ -273,12 +277,18 @@ impl Tail {
         });
     }
 
-    /// Seals the oldest chunks that are not completely flushed, as many as one write takes. Returns the position and the
-    /// blocks of that write, and its last chunk.
-    pub(super) fn next_to_flush(&mut self, flushed_end_offset: i64) -> Option<(u64, Blocks, &Chunk)> {
+    /// The memory of the chunks that are not completely flushed, which is about the size of their writes.
+    pub(super) fn unflushed_bytes(&self, flushed_end_offset: i64) -> usize {
+        self.chunks.range(self.chunk_count_below(flushed_end_offset)..).map(|chunk| chunk.used).sum()
+    }
+
+    /// Seals the oldest chunks that are not completely flushed, as many as one write of `bytes_max` takes, and at least
+    /// one. Returns the position and the blocks of that write, and its last chunk.
+    pub(super) fn next_to_flush(&mut self, flushed_end_offset: i64, bytes_max: usize) -> Option<(u64, Blocks, &Chunk)> {
         let first = self.chunks.iter().rposition(|chunk| chunk.end_offset <= flushed_end_offset).map_or(0, |it| it + 1);
         let &Chunk { ref file, start, .. } = self.chunks.get(first)?;
-        let fits = |it: &&Chunk| Rc::ptr_eq(&it.file, file) && it.end_position() - start <= FLUSH_BYTES_MAX as u64;
+        let bytes_max = bytes_max.min(FLUSH_BYTES_MAX) as u64;
+        let fits = |it: &&Chunk| Rc::ptr_eq(&it.file, file) && it.end_position() - start <= bytes_max;
         let last = first + self.chunks.range(first + 1..).take_while(fits).count();
         let blocks = (first..=last).map(|index| {
             // The next chunk has the partial last block too.

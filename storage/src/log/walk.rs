@@ -17,6 +17,7 @@ use super::files::StoredSegment;
 use super::scan::Scanner;
 use super::sparse::{IndexEntry, SparseIndex};
 use crate::disk::DiskError;
+use crate::drive::Work;
 
 /// What a walk finds next.
 pub(super) enum Part {
@@ -47,6 +48,11 @@ impl Walk {
         };
         let start = scanner.as_ref().map_or(segment.offsets.start, |scanner| scanner.expected);
         Ok(Walk { file: Rc::clone(&segment.file), scanner, after_hole: None, offsets: start..segment.offsets.end })
+    }
+
+    /// Makes the further reads count as scrubbing, which is less urgent than a repair.
+    pub fn scrub(&mut self) {
+        self.scanner.iter_mut().for_each(|scanner| scanner.work = Work::Scrub);
     }
 
     /// The offsets that are left.

@@ -137,6 +137,9 @@ const STILL: &[&str] = &[
     "chronik_log_dir_refusing",
     "chronik_log_dir_deleted_bytes_total",
     "chronik_log_dir_set_aside_bytes",
+    // These need a block device. The simulator's tests check them.
+    "chronik_log_dir_written_bytes_total",
+    "chronik_write_amplification_percent",
     "chronik_log_dir_set_aside_only_copies",
     "chronik_set_aside_total",
     "chronik_logs_offline",

@@ -382,6 +382,9 @@ impl Mix {
 fn draw_disk(dice: &mut SmallRng, features: &BTreeSet<Feature>) -> SimDiskOptions {
     let mut disk = SimDiskOptions::default();
     (disk.sector_bytes, disk.has_fua) = (pick(dice, &[512, 4096]), dice.random_ratio(1, 4));
+    // Half of the drives commit cheaply while their flushes are fast, and a quarter have a queue that takes 128 MB/s.
+    disk.commits_may_be_cheap = disk.sector_bytes == 4096;
+    disk.queue_ns_per_kib = if disk.has_fua { 8_000 } else { 0 };
     if features.contains(&Feature::SlowFlushes) {
         // Flush cycles overlap, and more data accumulates for each write, so that a crash can lose more.
         disk.flush_ns = pick(dice, &[MS / 10..=10 * MS, 2 * MS..=30 * MS]);

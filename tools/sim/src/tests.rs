@@ -3,6 +3,7 @@
 mod addresses;
 mod bootstrap;
 mod deletion;
+mod drives;
 mod failures;
 mod full_disk;
 mod logins;

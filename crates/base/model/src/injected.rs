@@ -98,6 +98,8 @@ pub struct InjectedFaults {
     pub keep_fetched_memory: bool,
     /// Each step of a log's maintenance leaks a reservation of the drive's I/O budget, so the budget runs out.
     pub leak_drive_budget: bool,
+    /// A log that has waited for a group of copies is never planned for a flush cycle again.
+    pub keep_copies_dirty: bool,
     /// A leader goes on with its stream's window when the follower grants a smaller one.
     pub keep_large_window: bool,
     /// A fetch session that moves to another shard begins each partition at offset 0 there.

@@ -241,6 +241,10 @@ settings! {
         /// How long a busy partition may keep the file of a deleted segment to overwrite it, in milliseconds. With 0,
         /// it is removed at once.
         log_segment_reuse_ms: i64 = "log.segment.reuse.ms", Kind::Long(at_least(0)), Some("900000");
+        /// Writes of at least this many bytes go straight to their segment, and are not first written to the journal. A
+        /// lower value spares the drive, and takes more processor time. With 0, no write uses the journal. With -1, the
+        /// broker chooses by the drive.
+        log_write_once_min_bytes: i32 = "log.write.once.min.bytes", Kind::Int(at_least(-1)), Some("-1");
         /// The broker accepts at most this many client connections, and never more than 16,384 for each shard. A value
         /// that you set at run time must be at least 4.
         max_connections: usize = "max.connections", Kind::Int(at_least(0)), Some("2147483647");

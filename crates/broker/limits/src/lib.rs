@@ -212,10 +212,6 @@ pub const READS_AHEAD_MAX: usize = 8;
 /// Number of added replicas that one replication stream copies at a time.
 pub const COPIES_PER_STREAM_MAX: usize = 2;
 
-/// Maximum time that a leader waits for an ack from a follower that is catching up before it reads more records for
-/// that follower.
-pub const CATCH_UP_ACK_MAX: Duration = Duration::from_millis(20);
-
 /// Caches shrink to a quarter while less than this fraction (1/16) of the memory is free.
 pub const SHORT_OF_MEMORY_PART: u64 = 16;
 

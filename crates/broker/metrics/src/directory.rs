@@ -24,6 +24,9 @@ metric_set! {
         refuses: Gauge = "chronik_log_dir_refusing";
         /// Bytes of the directory's segments whose records were chosen for deletion because of the limit.
         deleted: Counter = "chronik_log_dir_deleted_bytes_total";
+        /// Bytes that the kernel has written to the directory's drive or partition, for any program. Of directories on
+        /// the same one, only the first counts them.
+        written: Counter = "chronik_log_dir_written_bytes_total";
         /// The space that the directories which are set aside take, in bytes.
         aside_bytes: Gauge = "chronik_log_dir_set_aside_bytes";
         /// Directories that are set aside and may hold the only copy of their records.

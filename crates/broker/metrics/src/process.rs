@@ -11,7 +11,7 @@ use super::reasons::{ByRefusalReason, RefusalReason};
 use super::table::metric_set;
 
 metric_set! {
-    /// The connections of the process. Only the metadata core writes these.
+    /// The connections of the process, which the metadata core counts, and what the admin thread derives.
     #[repr(align(128))]
     pub struct ProcessMetrics {
         /// Connections accepted.
@@ -26,6 +26,9 @@ metric_set! {
         peer_connections_plain: Gauge = "chronik_peer_connections{security=\"plain\"}";
         /// Open connections that other brokers have made to this one, without and with TLS.
         peer_connections_tls: Gauge = "chronik_peer_connections{security=\"tls\"}";
+        /// The bytes that the drives have written for 100 bytes of record batches that the broker has stored, in the last
+        /// five minutes. The value is 0 below 100 kB of batches a second, or if the file systems have no block devices.
+        write_amplification: Gauge = "chronik_write_amplification_percent";
     }
     also {
         /// The broker's state, for health checks.

@@ -12,6 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_lite::future::or;
+use runtime::local::Notify;
 
 use super::assign::Assigner;
 use super::context::Context;
@@ -28,11 +29,13 @@ pub struct Housekeeping {
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     timestamps_refused: RefCell<Notices<Arc<str>>>,
+    /// Notified in each round in which a disk is full, or nearly so.
+    shortage: Notify,
 }
 
 impl Housekeeping {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Housekeeping {
-        Housekeeping { cx, replicas, logs, timestamps_refused: RefCell::default() }
+        Housekeeping { cx, replicas, logs, timestamps_refused: RefCell::default(), shortage: Notify::default() }
     }
 
     /// Runs until the shard stops.
@@ -59,6 +62,9 @@ impl Housekeeping {
             self.logs.write_due_checkpoints().await;
             if !self.replicas.states.ids_lacking_space().is_empty() {
                 assigner.assign_again().await;
+            }
+            if self.logs.dirs.working().any(|dir| dir.needs_space() || dir.is_full()) {
+                self.shortage.notify();
             }
             self.logs.schedule_quiet_write_backs();
             self.replicas.limit_aborts();

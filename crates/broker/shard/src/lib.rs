@@ -16,7 +16,7 @@
 //! logs, reads, coordinator        flushes and maintains the logs; reads them for consumers; groups and transactions
 //! calls                           calls between coordinators and leaders, also on other brokers
 //! replicas                        the table of replicas; appends; the requests that wait for a replica
-//! log_dirs, log_dir, streams      the data directories, their flush cycles and pacers; what is queued for other brokers
+//! log_dirs, log_dir, streams      the data directories, their flush cycles and time slices; what is queued for other brokers
 //! remote                          memory, caches and rate limits for the store of tiered topics
 //! context, destinations           the shard's ids, runtime and settings, and its view of the cluster
 //! ```

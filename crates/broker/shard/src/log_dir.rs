@@ -1,18 +1,18 @@
 //! A data directory, as one shard uses it: the flush cycles of its disk, its journal, checkpoint and epoch journal, and
-//! the pacer that shares the disk out.
+//! the background work that gives way to its producers.
 //!
 //! *Invariants*: a log is never opened in the directory of another topic's partition. A failure that makes the disk
 //! untrustworthy goes through [`LogDir::fail`]; nothing is acknowledged or opened in the directory afterwards.
 //! *Not here*: the replicas, of which it knows only ids; writing their logs (`logs`).
 
-mod background;
 mod cycles;
 mod disk_trouble;
 mod journal;
 mod no_space;
 mod not_opened;
-mod pacer;
 mod planner;
+mod processor;
+mod reads;
 mod recovery;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -43,8 +43,8 @@ use super::outbox::Outbox;
 pub(crate) use cycles::FlushCycles;
 pub(super) use journal::JournalBudget;
 pub(crate) use not_opened::NotOpened;
-pub(crate) use pacer::{Class, Step};
 pub(super) use planner::{Dirty, Route};
+pub(crate) use processor::Step;
 
 /// How long to wait until another shard has given up the directory of a deleted topic's partition, and how often to
 /// check.
@@ -78,7 +78,11 @@ pub struct LogDir {
     emptying: Mutex<()>,
     /// Beats when a group of logs has written back.
     written_back: Pulse,
-    readers: background::Readers,
+    /// Notified when the planner has logs for a group of copies.
+    pub(super) copies_waiting: Notify,
+    slices: processor::Slices,
+    /// The number of read-aheads in progress.
+    pub(super) reads_ahead: Cell<usize>,
     awaiting_space: no_space::WritesAwaitingSpace,
     health: disk_trouble::DiskHealth,
     /// The number of logs that are undergoing maintenance triggered by a flush.
@@ -109,6 +113,7 @@ impl LogDir {
         let epochs = EpochJournal::new(&disk, path, generation, number, bytes, changes.clone());
         let keep_ms = cx.config.broker.log_segment_reuse_ms;
         let bytes_min = cx.config.journal.reused_bytes_min;
+        let write_once_bytes = usize::try_from(cx.config.broker.log_write_once_min_bytes).ok();
         let rt = cx.rt.clone();
         let drive = DriveHandle::new(start.drive, cx.id, move || rt.now());
         let dir = LogDir {
@@ -119,14 +124,16 @@ impl LogDir {
             barrier: barrier.clone().unwrap_or_default(),
             reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
             cycles: FlushCycles::new(cx.rt.clone(), drive.clone()),
-            planner: RefCell::new(planner::Planner::new(cx.config.journal)),
+            planner: RefCell::new(planner::Planner::new(cx.config.journal, write_once_bytes)),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
             trimmed: Outbox::default(),
             journal: RefCell::default(),
             journal_budget,
             emptying: Mutex::default(),
             written_back: Pulse::default(),
-            readers: background::Readers::new(),
+            copies_waiting: Notify::default(),
+            slices: processor::Slices::new(),
+            reads_ahead: Cell::new(0),
             awaiting_space: Default::default(),
             health: Default::default(),
             maintained: Cell::new(0),

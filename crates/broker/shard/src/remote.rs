@@ -51,7 +51,7 @@ pub(crate) struct Remote {
     pub(super) searches: Budget,
     /// The memory for the parts that are being uploaded, or downloaded for a check.
     pub(super) upload_memory: Budget,
-    /// Held by an upload while it reads or pauses, so that all uploads together keep to the pacer's share.
+    /// Held by an upload while it reads or pauses, so that all uploads together keep to their share of the processor.
     pub(super) upload_turn: Budget,
     pub(super) upload_rate: Throttle,
     pub(super) download_rate: Throttle,

@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use model::{Monotonic, PartitionId};
 use storage::disk::DiskError;
+use storage::drive::Work;
 use storage::log::LogFiles;
 
 use super::context::Context;
-use super::log_dir::{Class, LogDir, Step};
+use super::log_dir::{LogDir, Step};
 use super::logs::Logs;
 use super::replicas::Replicas;
 use position::Position;
@@ -104,6 +105,7 @@ impl Scrub {
     async fn check_segment(&mut self, id: PartitionId, files: &LogFiles, offset: i64) -> Result<(), DiskError> {
         let mut begun = self.cx.rt.now();
         let Some(mut walk) = files.walk(offset).await? else { return Ok(()) };
+        walk.scrub();
         while !walk.offsets().is_empty() && !self.cx.is_stopping() {
             let bytes = walk.check(STEP_BYTES).await?;
             self.cx.metrics.scrubbed.add(bytes as u64);
@@ -120,7 +122,7 @@ impl Scrub {
                 self.update_age();
                 (!self.cx.is_stopping()).then(|| broker.log_scrub_bytes_per_second as f64 / self.cx.shards as f64)
             };
-            self.dir.pace(Class::Scrub, step, limit).await;
+            self.dir.pace(Work::Scrub, step, limit).await;
             begun = self.cx.rt.now();
         }
         Ok(())

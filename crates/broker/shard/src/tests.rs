@@ -15,3 +15,4 @@ mod rig;
 mod skipped;
 mod stopping;
 mod truncation;
+mod write_once;

@@ -19,11 +19,11 @@ use model::boxed;
 use super::super::{
     BLOCK_BYTES, Blocks, DirEntry, Disk, DiskError, DiskErrorReason, FsFacts, IoBuffer, OpenMode, SMALL_FILE_BYTES_MAX,
 };
-use super::SimDisk;
 use super::faults::FaultOn;
 use super::image::blocks_of;
 use super::tree::NodeId;
 use super::world::{Ending, World};
+use super::{SimDisk, SimDiskOptions};
 use crate::disk::{Space, trust};
 use crate::staged_file::StagedFile;
 
@@ -233,8 +233,8 @@ impl SimDisk {
         let wanted = path.clone();
         self.run_named(FaultOn::Read, "look up", &path, move |world| {
             world.tree.list(&wanted)?;
-            let barrier_holds = world.options.barrier_holds;
-            Ok(FsFacts { barrier_holds, sync_writes: world.options.has_fua, reason: "simulated".to_owned() })
+            let SimDiskOptions { barrier_holds, has_fua, commits_may_be_cheap, .. } = world.options;
+            Ok(FsFacts { barrier_holds, sync_writes: has_fua, commits_may_be_cheap, reason: "simulated".to_owned() })
         })
         .await
     }

@@ -52,6 +52,8 @@ pub(super) struct World {
     pub(super) faults: Vec<Fault>,
     pub(super) drain_waiters: Vec<Waker>,
     pub(super) stalled_until_ns: u64,
+    /// When the drive will have transferred the bytes of all operations in flight.
+    queue_end_ns: u64,
     /// Factor by which all operations take longer than normal.
     pub(super) slowness: u64,
     /// Number of processes that have ended. Each handle and lock records this value when it is created, and becomes
@@ -64,6 +66,7 @@ pub(super) struct World {
     pub(super) error_count: u64,
     /// Bytes that were read from written blocks. A file system serves the others without its device.
     pub(super) read_bytes: u64,
+    pub(super) written_bytes: u64,
     dice: SmallRng,
     pub(super) now_ns: u64,
     pub(super) io_counts: IoCounts,
@@ -85,8 +88,10 @@ impl World {
             faults: Vec::new(),
             drain_waiters: Vec::new(),
             stalled_until_ns: 0,
+            queue_end_ns: 0,
             slowness: 1,
             read_bytes: 0,
+            written_bytes: 0,
             life: 0,
             flush_failure: None,
             failure_waiters: Vec::new(),
@@ -106,6 +111,7 @@ impl World {
     pub(super) fn submit(&mut self, on: FaultOn, path: PathBuf, node: Option<NodeId>, bytes: usize, work: Work) {
         self.io_counts.reads += u64::from(on == FaultOn::Read && bytes > 0);
         self.io_counts.writes += u64::from(on == FaultOn::Write);
+        self.written_bytes += if on == FaultOn::Write { bytes as u64 } else { 0 };
         let range = match on {
             FaultOn::Read => &self.options.read_ns,
             FaultOn::Write => &self.options.write_ns,
@@ -115,7 +121,12 @@ impl World {
         };
         let latency_ns = self.dice.random_range(range.clone()) + bytes as u64 * self.options.ns_per_kib / 1024;
         self.next_operation += 1;
-        let due_ns = self.now_ns + latency_ns * self.slowness;
+        let mut begin_ns = self.now_ns;
+        if let queued_ns @ 1.. = bytes as u64 * self.options.queue_ns_per_kib / 1024 {
+            self.queue_end_ns = self.queue_end_ns.max(self.now_ns) + queued_ns;
+            begin_ns = self.queue_end_ns;
+        }
+        let due_ns = begin_ns + latency_ns * self.slowness;
         self.in_flight.insert((due_ns, self.next_operation), InFlight { on, path, node, work });
     }
     pub(super) fn next_due(&self) -> Option<u64> {

@@ -8,7 +8,7 @@ use std::path::Path;
 use records::batch::BatchHeader;
 
 use crate::disk::{Disk, DiskError, File, IoBuffer, OpenMode};
-use crate::drive::BackgroundWork;
+use crate::drive::Work;
 use crate::log::maintenance::StepError;
 use crate::log::segment::Segment;
 
@@ -58,7 +58,7 @@ impl Output {
 
     async fn write(&mut self, bytes: usize) -> Result<(), DiskError> {
         let buffer = IoBuffer::padded(&self.unwritten[..bytes]);
-        let claim = self.segment.file.dir.drive.claim(BackgroundWork::Upkeep, bytes);
+        let claim = self.segment.file.dir.drive.claim(Work::Compaction, bytes);
         claim.run(self.file.write_at(buffer.into(), self.position)).await?;
         self.unwritten.drain(..bytes);
         self.position += bytes as u64;

@@ -11,7 +11,7 @@ use records::batch::{BatchHeader, HEADER_BYTES};
 
 use super::{CompactError, Source};
 use crate::disk::{BLOCK_BYTES, File, OpenMode};
-use crate::drive::BackgroundWork;
+use crate::drive::Work;
 use crate::log::file::SegmentFile;
 
 /// Size of one read. Kept small because a producer's write may have to wait behind it.
@@ -59,7 +59,7 @@ impl Pieces {
             if !pace(wanted).await {
                 return Err(CompactError::Stopped);
             }
-            let claim = self.segment.dir.drive.claim(BackgroundWork::Upkeep, wanted);
+            let claim = self.segment.dir.drive.claim(Work::Compaction, wanted);
             let read = claim.run(self.file.read_at(start, wanted.next_multiple_of(BLOCK_BYTES))).await?;
             let read = read.get(..wanted).ok_or_else(|| self.corrupt("the file is shorter than it was"))?;
             self.unused.extend_from_slice(read);

@@ -35,7 +35,7 @@ impl Rig {
     fn flush(&mut self) -> Vec<usize> {
         let mut flushed = self.tail.start_offset(0);
         let mut writes = Vec::new();
-        while let Some((_, blocks, chunk)) = self.tail.next_to_flush(flushed) {
+        while let Some((_, blocks, chunk)) = self.tail.next_to_flush(flushed, usize::MAX) {
             writes.push(blocks.bytes());
             flushed = chunk.end_offset;
         }
@@ -71,7 +71,7 @@ fn readers_of_the_same_batches_share_them_within_their_own_limits() {
     assert_eq!(read(0..3, 10, true), (all[..1].to_vec(), 1));
     assert_eq!(read(0..1, 10, false), (Vec::new(), 0));
     assert_eq!(read(0..3, 250_000, true), (all[..2].to_vec(), 2));
-    let (_, written, _) = rig.tail.next_to_flush(0).expect("it is not flushed");
+    let (_, written, _) = rig.tail.next_to_flush(0, usize::MAX).expect("it is not flushed");
     assert!(written.pieces().iter().zip(all).all(|(piece, read)| piece.as_ptr_range().contains(&read)));
 }
 
@@ -81,7 +81,7 @@ fn a_write_joins_chunks_up_to_the_size_that_recovery_allows() {
     (0..100).for_each(|number| rig.push(100 + 997 * number));
     let stored = rig.tail.read(0, 100, usize::MAX, false).0.concat();
     let (mut file, mut flushed, mut writes) = (Vec::new(), 0, 0);
-    while let Some((position, blocks, last)) = rig.tail.next_to_flush(flushed) {
+    while let Some((position, blocks, last)) = rig.tail.next_to_flush(flushed, usize::MAX) {
         assert!(blocks.bytes() <= FLUSH_BYTES_MAX);
         file.splice(position as usize.., blocks.pieces().concat());
         (flushed, writes) = (last.end_offset, writes + 1);
@@ -96,7 +96,7 @@ fn a_write_is_padded_with_zeros_in_reused_memory() {
     let mut rig = Rig::new();
     for bytes in [300, 5000, 100, 9000, 200_000, 700, 4096] {
         rig.push(bytes);
-        let (position, blocks, _) = rig.tail.next_to_flush(rig.end_offset - 1).expect("it is not flushed");
+        let (position, blocks, _) = rig.tail.next_to_flush(rig.end_offset - 1, usize::MAX).expect("it is not flushed");
         let (memory, used) = (blocks.pieces().concat(), (rig.end_position - position) as usize);
         assert_eq!(memory.len(), used.next_multiple_of(BLOCK_BYTES));
         assert!(memory[used..].iter().all(|&byte| byte == 0), "after {bytes} bytes");
@@ -111,7 +111,7 @@ fn a_small_write_after_a_large_one_keeps_no_large_memory() {
     }
     rig.flush();
     rig.push(300);
-    let (_, blocks, chunk) = rig.tail.next_to_flush(rig.end_offset - 1).expect("it is not flushed");
+    let (_, blocks, chunk) = rig.tail.next_to_flush(rig.end_offset - 1, usize::MAX).expect("it is not flushed");
     assert_eq!(blocks.bytes(), BLOCK_BYTES);
     assert!(chunk.capacity() <= 2 * BLOCK_BYTES);
 }

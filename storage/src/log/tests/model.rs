@@ -156,7 +156,10 @@ impl Rig {
         let write = |(bytes, journalled): &(u16, bool)| {
             self.append_some(1, *bytes, 2, fill);
             let changes_file = self.journal.as_ref().is_some_and(Journal::changes_file);
+            // A short write may end below what the journal has.
+            self.write_bytes_max = if bytes % 2 == 1 { usize::from(*bytes) } else { usize::MAX };
             let cycle = self.plan_cycle(*journalled && entries < if changes_file { 1 } else { ENTRIES_IN_FLIGHT_MAX });
+            self.write_bytes_max = usize::MAX;
             entries += usize::from(cycle.is_journalled());
             let barrier = self.barrier.clone().expect("the log is open");
             cycle.is_any().then(|| sim_block_on(&self.sim, cycle.write(barrier)))

@@ -122,6 +122,8 @@ pub(crate) struct Rig {
     pub(crate) now_ms: i64,
     /// How far the wall clock is ahead of `now_ms`.
     pub(crate) wall_ahead_ms: i64,
+    /// The limit on the next writes to the log's own file.
+    pub(crate) write_bytes_max: usize,
 }
 
 impl Rig {
@@ -148,6 +150,7 @@ impl Rig {
             epoch: LeaderEpoch(0),
             now_ms: 1_000,
             wall_ahead_ms: 0,
+            write_bytes_max: usize::MAX,
         };
         sim_block_on(&rig.sim, rig.disk.create_dir_all(&rig.dir)).expect("the disk works");
         rig.open().expect("an empty directory opens");
@@ -268,7 +271,10 @@ impl Rig {
         let now_ms = self.now_ms;
         match journalled {
             Some(entry) => FlushCycle { plan: None, entry: Some(entry) },
-            None => FlushCycle { plan: self.log().flush_plan(now_ms), entry: None },
+            None => {
+                let bytes_max = self.write_bytes_max;
+                FlushCycle { plan: self.log().flush_plan_within(bytes_max, now_ms), entry: None }
+            }
         }
     }
     pub(crate) fn plan_write_back(&mut self) -> FlushCycle {

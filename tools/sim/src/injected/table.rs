@@ -41,6 +41,9 @@ bugs! {
     "keep-drive-budget": broker.leak_drive_budget,
         Aim { features: &[TinySegments], strikes: &[Kill], tune: with_rare_faults },
         [DriveBudget];
+    "keep-copies-dirty": broker.keep_copies_dirty,
+        Aim { features: &[Cluster, LoneFault], strikes: &[LongCut], tune: as_drawn },
+        [EqualReplicas, Progress];
     "keep-large-window": broker.keep_large_window,
         Aim { features: &[Cluster], strikes: &[Kill], tune: with_a_small_pool_of_windows },
         [Windows];

@@ -22,6 +22,7 @@ pub(crate) const BOUNDS: JournalBounds = JournalBounds {
     writes_min: 2,
     file_cost_bytes: 1 << 10,
     commit_cost_bytes: 4 << 10,
+    write_once_bytes: 768,
     file_bytes: (1 << 20) + (256 << 10),
     reused_bytes_min: 0,
 };

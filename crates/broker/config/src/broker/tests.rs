@@ -6,7 +6,7 @@ use super::*;
 
 /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
 /// its authorizer.
-const OURS: [&str; 34] = [
+const OURS: [&str; 35] = [
     "active.site",
     "admin.authentication",
     "allow.everyone.if.no.acl.found",
@@ -25,6 +25,7 @@ const OURS: [&str; 34] = [
     "log.scrub.bytes.per.second",
     "log.scrub.interval.ms",
     "log.segment.reuse.ms",
+    "log.write.once.min.bytes",
     "metadata.log.max.entries.between.snapshots",
     "peer.ssl.allowed.names",
     "peer.tls",

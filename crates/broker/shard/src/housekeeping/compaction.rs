@@ -20,11 +20,12 @@ use std::time::Duration;
 use config::broker::BrokerConfig;
 use futures_lite::future::or;
 use model::{Monotonic, PartitionId};
+use storage::drive::Work;
 use storage::log::{CompactError, CompactionPlan, Log};
 
 use crate::age_clock::AgeClock;
 use crate::context::Context;
-use crate::log_dir::{Class, LogDir, Step};
+use crate::log_dir::{LogDir, Step};
 use crate::logs::Logs;
 use crate::replicas::Replicas;
 use turn::Turn;
@@ -145,7 +146,7 @@ impl Cleaner {
                     .runs_with(id, Log::wants_compaction)
                     .then(|| turn.share_of(broker.log_cleaner_io_max_bytes_per_second))
             };
-            let goes_on = dir.pace(Class::Compaction, step, limit).await;
+            let goes_on = dir.pace(Work::Compaction, step, limit).await;
             resumed.set(self.cx.rt.now());
             goes_on
         };

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_lite::future::or;
 use futures_util::stream::{self, StreamExt};
 use storage::destroy::DeleteReason;
 
@@ -16,8 +17,8 @@ use super::Housekeeping;
 use super::notices::{Notices, Sum};
 use crate::age_clock::AgeClock;
 
-/// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks space or
-/// another resource.
+/// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks a resource,
+/// and the longest time for which a deleted topic's directories stay. A disk that is short of space waits for neither.
 const FIRST_CHECK: Duration = Duration::from_secs(30);
 /// The minimum interval between two checks, regardless of the configuration, because each check visits every log.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -39,7 +40,7 @@ impl Housekeeping {
         let mut notices = Notices::default();
         let mut next_check = self.cx.rt.now().after(pause);
         loop {
-            self.cx.rt.sleep(pause).await;
+            or(self.cx.rt.sleep(pause), self.shortage.notified()).await;
             let wall_ms = clock.read(self.cx.rt.now(), self.cx.rt.wall_ms());
             self.remove_destroyed().await;
             if self.cx.rt.now() < next_check && !self.logs.has_resource_shortage() {

@@ -3,25 +3,28 @@
 //! *Invariants*: each stream has one read at a time, and the next read begins only after the bytes of the last one are
 //! sent. So even a follower that is a day behind takes little memory. No limit of bytes per second applies to a
 //! follower that producers wait for.
-//! *Not here*: sending (`send`), how many chunks may be in flight (`log_dir::pacer`), the broker's limits (`throttle`).
+//! *Not here*: sending (`send`), how many chunks may be in flight (`pipeline`), the broker's limits (`throttle`).
 //!
 //! Each stream copies two added replicas at a time, and existing replicas that have fallen out of sync come first.
 //! The throttle is lifted for a replica that is within `replica.lag.time.max.ms` of the leader but cannot close the
-//! gap. Producers with acks=-1 then wait for that replica. The leader keeps as much data in flight as the measured
-//! round trip needs.
+//! gap. Producers with acks=-1 then wait for that replica.
+
+mod pipeline;
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use futures_lite::future::or;
-use model::PartitionId;
+use model::{Monotonic, PartitionId};
+use storage::drive::Work;
 use storage::log::{ReadDone, ReadError};
 
 use super::Leaders;
-use crate::log_dir::{Class, LogDir, Step};
+use crate::log_dir::{LogDir, Step};
 use crate::replicas::Role;
 use crate::streams::StreamToFollower;
 use crate::streams::to_follower::{Cursor, Urgency};
+use pipeline::Pipeline;
 
 /// A chunk of records that was read from disk for a follower.
 struct Chunk {
@@ -29,13 +32,21 @@ struct Chunk {
     done: ReadDone,
     dir: Rc<LogDir>,
     urgency: Urgency,
-    /// Producers wait, or the log grows so fast that the follower would hardly catch up.
-    is_urgent: bool,
+}
+
+/// A chunk whose ack is due.
+struct InFlight {
+    id: PartitionId,
+    session: u32,
+    end_offset: i64,
+    bytes: usize,
+    sent: Monotonic,
 }
 
 /// Reads for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
-    let (mut in_flight, mut window, mut held_until) = (VecDeque::new(), 1, None);
+    let (mut in_flight, mut pipeline) = (VecDeque::new(), Pipeline::new(stream.travelling_chunks));
+    let mut held_until = None;
     while !stream.is_over.get() {
         if held_until.is_some_and(|until| until <= leaders.cx.rt.now()) {
             held_until = leaders.spend(stream.broker, 0).await;
@@ -51,29 +62,28 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>) {
         };
         let begun = leaders.cx.rt.now();
         let Some(chunk) = leaders.read_for(&stream, id).await else { continue };
-        let Chunk { session, done, dir, urgency, is_urgent } = chunk;
+        let Chunk { session, done, dir, urgency } = chunk;
         let bytes = done.records.len();
-        in_flight.push_back((id, session, done.next_offset));
+        in_flight.push_back(InFlight { id, session, end_offset: done.next_offset, bytes, sent: leaders.cx.rt.now() });
         stream.state.borrow_mut().disk_chunk = Some((id, session, done));
         stream.wake_sender.notify();
         if urgency.obeys_throttles() {
             held_until = leaders.spend(stream.broker, bytes).await;
         }
-        window = dir.catch_up_chunks(window, is_urgent);
-        let travelling = stream.travelling_chunks;
-        // A follower may ignore one partition for seconds, and the others must not wait for that.
-        let deadline = leaders.cx.rt.now().after(limits::CATCH_UP_ACK_MAX);
-        for (id, session, end_offset) in in_flight.drain(..in_flight.len().saturating_sub(window - 1 + travelling)) {
-            or(stream.acknowledged(id, session, end_offset), leaders.cx.rt.sleep_until(deadline)).await;
+        while in_flight.len() >= pipeline.chunks()
+            && let Some(InFlight { id, session, end_offset, bytes, sent }) = in_flight.pop_front()
+        {
+            let ignored = leaders.cx.rt.sleep_until(sent.after(pipeline.patience()));
+            or(stream.acknowledged(id, session, end_offset), ignored).await;
+            pipeline.on_chunk_ended(leaders.cx.rt.now(), sent, bytes);
         }
-        // Even one chunk at a time keeps the follower's disk busy.
-        let step = Step { time: leaders.cx.rt.now().since(begun), bytes, is_urgent: window > 1 };
+        let step = Step { time: leaders.cx.rt.now().since(begun), bytes, is_urgent: urgency == Urgency::Awaited };
         let limit = |broker: &config::broker::BrokerConfig| match urgency {
             _ if stream.is_over.get() => None,
             Urgency::Awaited => Some(f64::MAX),
             _ => Some(broker.replica_catch_up_bytes_per_second_max as f64),
         };
-        dir.pace(Class::CatchUp, step, limit).await;
+        dir.pace(Work::CatchUpRead, step, limit).await;
     }
 }
 
@@ -96,7 +106,7 @@ impl Leaders {
                 state.open.get(&id).filter(|progress| progress.is_reading)?.cursor;
             (session, next_offset, leader_epoch)
         };
-        let (planned, dir, log_end, urgency) = {
+        let (planned, dir, urgency) = {
             let table = &mut *self.replicas.table_mut();
             let replica = table.get_mut(id)?;
             let (urgency, log_end) = match &replica.role {
@@ -107,12 +117,11 @@ impl Leaders {
             };
             let bytes_max =
                 if urgency.obeys_throttles() { self.chunk_bytes(stream.broker) } else { limits::REPLICA_READ_BYTES };
-            (replica.plan_read(offset..log_end, bytes_max, true), replica.dir.clone(), log_end, urgency)
+            (replica.plan_read(offset..log_end, bytes_max, true), replica.dir.clone(), urgency)
         };
-        let is_awaited = urgency == Urgency::Awaited;
         let done = match planned {
-            Ok(read) if is_awaited => read.execute().await,
-            Ok(read) => read.execute_paced().await,
+            Ok(read) if urgency == Urgency::Awaited => read.execute().await,
+            Ok(read) => read.execute_as(Work::CatchUpRead).await,
             Err(error) => Err(error),
         };
         match done {
@@ -121,13 +130,10 @@ impl Leaders {
                     replica.log.apply_read(&done);
                 }
                 if let Some(ahead) = done.ahead.clone() {
-                    dir.read_ahead(ahead, is_awaited);
+                    dir.read_ahead(ahead);
                 }
-                let before =
-                    stream.state.borrow_mut().progress_in_session(id, session)?.log_end_at_read.replace(log_end);
-                let appended = log_end - before.unwrap_or(log_end);
-                let is_urgent = is_awaited || 2 * appended > done.next_offset - offset;
-                Some(Chunk { session, done, dir, urgency, is_urgent })
+                stream.state.borrow_mut().progress_in_session(id, session)?.was_read = true;
+                Some(Chunk { session, done, dir, urgency })
             }
             Err(error) => {
                 // Retention has deleted the records meanwhile. The follower requests a new session, and is told where

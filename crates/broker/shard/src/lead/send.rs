@@ -17,6 +17,7 @@ use storage::log::{Log, ReadDone};
 use super::Leaders;
 use crate::replicas::{Leading, LocalReplica, Role, Table};
 use crate::streams::StreamToFollower;
+use crate::streams::send_window::InFlight;
 use crate::streams::to_follower::{Cursor, Notice, State as StreamState, Urgency};
 
 /// Records that were read from the disk, with their partition and session.
@@ -84,8 +85,11 @@ impl Leaders {
         frame: &mut LeaderFrame<'a>,
     ) {
         let (state, window) = (&mut *stream.state.borrow_mut(), &mut *stream.window.borrow_mut());
-        let in_flight_before = state.in_flight_bytes;
-        window.take_obeyed(in_flight_before).into_iter().for_each(|grant_number| frame.entries.obeyed(grant_number));
+        let in_flight_before = state.in_flight;
+        window
+            .take_obeyed(in_flight_before.bytes)
+            .into_iter()
+            .for_each(|grant_number| frame.entries.obeyed(grant_number));
         add_notices(state, table, frame.entries);
         if state.notices.is_empty() {
             stream.wake_receiver.notify();
@@ -94,15 +98,17 @@ impl Leaders {
             add_disk_chunk(stream, state, table, chunk, frame);
         }
         // The chunk does not count in this frame, or a follower that catches up could take all room that acks make.
-        let chunk_bytes = state.in_flight_bytes - in_flight_before;
+        let mut counted = in_flight_before;
         while frame.bytes() < limits::REPLICA_FRAME_BYTES
-            && let room @ 1.. = window.room(state.in_flight_bytes - chunk_bytes)
+            && let room @ 1.. = window.room(counted)
             && let Some((id, cursor)) = state.next_ready()
         {
-            let room = room.min(window.partition_room(cursor.in_flight_bytes));
+            let bytes = room.min(window.partition_room(cursor.in_flight_bytes));
+            let room = Room { bytes, copy_bytes: window.copy_room(state.in_flight) };
             match led(table, id, &cursor).map(|led| self.add_batches((id, &cursor), led, stream, room, frame)) {
-                Some(Added::Batches { next_offset, bytes, is_all }) => {
-                    state.on_sent(id, next_offset, bytes);
+                Some(Added::Batches { next_offset, sent, is_all }) => {
+                    state.on_sent(id, next_offset, sent);
+                    counted += sent;
                     if !is_all {
                         state.make_ready(id);
                     }
@@ -114,8 +120,8 @@ impl Leaders {
                 }
             }
         }
-        if state.in_flight_bytes > in_flight_before
-            && let Some(bytes) = window.on_sent(state.in_flight_bytes, self.cx.rt.now())
+        if state.in_flight.bytes > in_flight_before.bytes
+            && let Some(bytes) = window.on_sent(state.in_flight.bytes, self.cx.rt.now())
         {
             frame.entries.need(bytes);
         }
@@ -133,25 +139,34 @@ impl Leaders {
         (id, cursor): (PartitionId, &Cursor),
         (log, leading): (&'a Log, &Leading),
         stream: &StreamToFollower,
-        window_room: usize,
+        room: Room,
         frame: &mut LeaderFrame<'a>,
     ) -> Added {
         let end_offset = leading.end_for(stream.broker);
-        if cursor.next_offset >= end_offset || window_room == 0 {
+        if cursor.next_offset >= end_offset || room.bytes == 0 {
             return Added::Nothing;
         }
         let urgency = self.urgency(id, leading, stream.broker);
-        if !log.holds_in_memory(cursor.next_offset) || urgency.obeys_throttles() && self.is_throttled(stream.broker) {
+        let is_copy = is_committed(cursor, leading);
+        let window_room = if is_copy { room.bytes.min(room.copy_bytes) } else { room.bytes };
+        let must_wait = window_room == 0 || urgency.obeys_throttles() && self.is_throttled(stream.broker);
+        if must_wait || !log.holds_in_memory(cursor.next_offset) {
             return Added::OnDisk(urgency);
         }
         let before = frame.bytes();
-        let room = limits::REPLICA_FRAME_BYTES - before;
-        let bytes_max = room.min(window_room).min(limits::REPLICA_READ_BYTES);
+        let frame_room = limits::REPLICA_FRAME_BYTES - before;
+        let bytes_max = frame_room.min(window_room).min(limits::REPLICA_READ_BYTES);
         let (runs, next_offset) = log.read_memory(cursor.next_offset, end_offset, bytes_max);
         frame.data(id, &header(cursor, leading), &runs);
-        let bytes = frame.bytes() - before;
-        Added::Batches { next_offset, bytes, is_all: next_offset >= end_offset }
+        let sent = InFlight::new(frame.bytes() - before, is_copy);
+        Added::Batches { next_offset, sent, is_all: next_offset >= end_offset }
     }
+}
+
+/// The room in the stream's window for one partition, and for all records that are committed already.
+struct Room {
+    bytes: usize,
+    copy_bytes: usize,
 }
 
 /// What a partition has added to a frame.
@@ -161,10 +176,10 @@ enum Added {
     Batches {
         /// Where the next batch begins.
         next_offset: i64,
-        bytes: usize,
+        sent: InFlight,
         is_all: bool,
     },
-    /// Nothing: the next batch must be read from the disk, or a throttle applies to it.
+    /// Nothing: the next batch must be read from the disk, or must wait for its turn among the copies.
     OnDisk(Urgency),
 }
 
@@ -207,7 +222,7 @@ fn add_disk_chunk<'a>(
     let Some((_, leading)) = led(table, id, &cursor) else { return };
     let is_all = done.next_offset >= leading.end_for(stream.broker);
     frame.data(id, &header(&cursor, leading), &[records[..].into()]);
-    state.on_sent(id, done.next_offset, done.records.len());
+    state.on_sent(id, done.next_offset, InFlight::new(done.records.len(), is_committed(&cursor, leading)));
     if !is_all {
         state.make_ready(id);
     }
@@ -220,6 +235,11 @@ fn led<'a>(table: &'a Table, id: PartitionId, cursor: &Cursor) -> Option<(&'a Lo
         Role::Leader(leading) if leading.leader.leader_epoch() == cursor.leader_epoch => Some((log, leading)),
         Role::Leader(_) | Role::Follower(_) => None,
     }
+}
+
+/// Whether the follower's next record is committed, so that sending it is a copy.
+fn is_committed(cursor: &Cursor, leading: &Leading) -> bool {
+    cursor.next_offset < leading.leader.offsets().high_watermark().0
 }
 
 fn header(cursor: &Cursor, leading: &Leading) -> DataHead {

@@ -1,7 +1,9 @@
 //! Tracks a directory's flush cycles (group commits): the logs that wait for one, and the cycles in flight.
 //!
 //! *Invariants*: cycles end in the order in which they began.
-//! *Not here*: when a cycle may begin (`pacer`, `storage::drive`), what it does (`logs::flush`).
+//! *Not here*: when a cycle may begin (`timing`, `storage::drive`), what it does (`logs::flush`).
+
+mod timing;
 
 use std::cell::{Cell, RefCell};
 
@@ -13,7 +15,7 @@ use runtime::local::{Notify, Pulse};
 use storage::drive::DriveHandle;
 use storage::epoch_journal::EpochLsn;
 
-use super::pacer::{NextCycle, Pacer};
+use timing::{CycleTiming, NextCycle};
 
 pub(crate) struct FlushCycles {
     rt: Rt,
@@ -21,7 +23,7 @@ pub(crate) struct FlushCycles {
     /// The earliest time for the next flush cycle, while cycles are spaced out because the drive is at its limit of
     /// operations per second.
     next_cycle_not_before: Cell<Option<Monotonic>>,
-    pub(super) pacer: RefCell<Pacer>,
+    timing: RefCell<CycleTiming>,
     /// The logs that have unflushed data, in the order in which they got it; each at most once.
     dirty: RefCell<Vec<PartitionId>>,
     /// The LSN up to which the next cycle must make the epoch journal durable. It is set when replicated batches
@@ -44,7 +46,7 @@ impl FlushCycles {
             rt,
             drive,
             next_cycle_not_before: Cell::new(None),
-            pacer: RefCell::default(),
+            timing: RefCell::default(),
             dirty: RefCell::default(),
             epochs: Cell::new(None),
             work: Notify::default(),
@@ -97,13 +99,13 @@ impl FlushCycles {
 
     pub(crate) fn begin(&self) {
         let now = self.rt.now();
-        self.pacer.borrow_mut().on_cycle_begun(now);
+        self.timing.borrow_mut().on_cycle_begun(now);
         self.next_cycle_not_before.set(self.drive.on_cycle_begun(now));
     }
 
     /// Makes the next cycle wait until none is in flight.
     pub(crate) fn drain(&self) {
-        self.pacer.borrow_mut().drain();
+        self.timing.borrow_mut().drain();
     }
 
     /// Waits until all cycles before this one have ended.
@@ -115,25 +117,29 @@ impl FlushCycles {
 
     /// The oldest cycle has ended, and has answered this many produce requests.
     pub(crate) fn end(&self, answered: usize) {
-        self.pacer.borrow_mut().on_cycle_ended(self.rt.now(), answered);
+        self.timing.borrow_mut().on_cycle_ended(self.rt.now(), answered);
         self.ended.update(|count| count + 1);
         self.ending.beat();
         self.wake();
     }
 
     pub(crate) fn on_produce(&self) {
-        if self.pacer.borrow_mut().on_produce() {
+        if self.timing.borrow_mut().on_produce() {
             self.all_arrived.notify();
         }
     }
 
     pub(crate) fn in_flight(&self) -> usize {
-        self.pacer.borrow().in_flight().len()
+        self.timing.borrow().in_flight().len()
+    }
+
+    pub(super) fn has_producers(&self) -> bool {
+        self.timing.borrow().has_producers(self.rt.now())
     }
 
     /// When the oldest cycle in flight began.
     pub(super) fn oldest_begun(&self) -> Option<Monotonic> {
-        self.pacer.borrow().in_flight().front().copied()
+        self.timing.borrow().in_flight().front().copied()
     }
 
     /// Waits until the oldest cycle in flight ends or, if there is none, until the next one does.
@@ -158,9 +164,9 @@ impl FlushCycles {
             self.rt.sleep_until(end).await;
         }
         // A cycle that must end first may take long. Meanwhile the shard reads the records of the next one.
-        self.is_closed.set(!self.pacer.borrow().is_draining());
+        self.is_closed.set(!self.timing.borrow().is_draining());
         loop {
-            let next = self.pacer.borrow().next_cycle(self.rt.now());
+            let next = self.timing.borrow().next_cycle(self.rt.now());
             match next {
                 NextCycle::Now => break,
                 NextCycle::At(due) => or(self.next_end(), self.until_woken_and_due(due)).await,
@@ -188,9 +194,9 @@ impl FlushCycles {
     }
 
     async fn until_expected_produces_arrive(&self) {
-        let Some(delay_end) = self.pacer.borrow_mut().take_delay_end() else { return };
+        let Some(delay_end) = self.timing.borrow_mut().take_delay_end() else { return };
         let all_arrived = async {
-            while self.pacer.borrow().expects_produces() {
+            while self.timing.borrow().expects_produces() {
                 self.all_arrived.notified().await;
             }
         };

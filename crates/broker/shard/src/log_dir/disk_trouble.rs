@@ -67,6 +67,11 @@ impl LogDir {
         self.health.full.note(self.cx.rt.now());
     }
 
+    /// Whether a write has found the disk full a moment ago.
+    pub(crate) fn is_full(&self) -> bool {
+        self.health.full.recent(self.cx.rt.now()).is_some()
+    }
+
     pub(super) fn stays_full(&self) -> bool {
         self.health.full.lasts(self.cx.rt.now())
     }

@@ -4,18 +4,23 @@
 //! ```text
 //!              ┌─ small ──────────────► the cycle's journal entry ──later──► its own file, in a group (`write_backs`)
 //! a dirty log ─┼─ large ──────────────► its own file, in the cycle
-//!              └─ new, or too many ───► its own file, in a group (`deferred`)
+//!              ├─ new, or too many ───► its own file, in a group (`deferred`)
+//!              └─ large, committed ───► its own file, in a group that waits for the drive (`copies`)
 //! ```
 //!
-//! *Not here*: when a cycle begins (`pacer`), the writing (`logs::flush`).
+//! *Not here*: when a cycle begins (`cycles`), the writing (`logs::flush`).
 //! *Why* only small writes use the journal: they are written twice. The busier the disk, the larger the writes of a cycle,
 //! so a busy disk gets each byte once.
 //!
-//! A write of up to 32 KiB is always small. Each cycle also allows a total of 128 KiB for the bytes by which its
-//! writes exceed 32 KiB. For a reused segment, a third of 32 KiB applies instead. The rate of
-//! `chronik_flush_journalled_logs_total`, divided by that of `chronik_flush_turn_logs_sum`, is the share of small
-//! writes.
+//! A write of up to 32 KiB is small. Each cycle also allows a total of 128 KiB for the bytes by which its writes exceed
+//! 32 KiB. For a reused segment, a third of 32 KiB applies instead. Where commits are cheap (`commits`), no write is small
+//! whose last batch has 24 KiB or more. That rule leaves out writes that join smaller batches: they show that the shard is
+//! busy, and the journal takes less of its processor.
+//! The rate of `chronik_flush_journalled_logs_total`, divided by that of `chronik_flush_turn_logs_sum`, is
+//! the share of small writes.
 
+mod commits;
+mod copies;
 mod deferred;
 mod quiet;
 #[cfg(test)]
@@ -26,6 +31,8 @@ use config::JournalBounds;
 use model::{Monotonic, PartitionId};
 use storage::journal::{ENTRY_ROOM_BYTES, SHARE_HEADER_BYTES};
 
+use commits::CommitTimes;
+use copies::Copies;
 use deferred::{CREATIONS_MAX, Deferred};
 pub(super) use quiet::PostponementAllowance;
 use write_backs::WriteBacks;
@@ -38,7 +45,11 @@ const OVERWRITES_PER_FILE: usize = 3;
 
 pub(crate) struct Planner {
     bounds: JournalBounds,
+    /// The operator's size from which writes never use the journal.
+    write_once_bytes: Option<usize>,
     files_max: usize,
+    pub(crate) commits: CommitTimes,
+    pub(crate) copies: Copies,
     pub(crate) deferred: Deferred,
     pub(crate) write_backs: WriteBacks,
 }
@@ -49,9 +60,19 @@ pub(crate) struct Dirty {
     pub(crate) id: PartitionId,
     /// Their size, if the journal could take them.
     pub(crate) journal_bytes: Option<usize>,
+    pub(crate) last_batch_bytes: usize,
     /// Whether its segment is a reused one.
     pub(crate) overwrites: bool,
     pub(crate) has_directory: bool,
+    /// Their size, if they are all committed. Only a follower that catches up has such batches.
+    pub(crate) committed_bytes: Option<usize>,
+}
+
+impl Dirty {
+    /// Whether the write is background work. Smaller ones cost less in a cycle, which they share with other logs.
+    fn is_copy(&self, small_bytes_max: usize) -> bool {
+        self.committed_bytes.is_some_and(|bytes| bytes > small_bytes_max)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,11 +83,14 @@ pub(crate) enum Route {
     NextCycle,
     /// The planner keeps the log for a group.
     Deferred,
+    /// The planner keeps the log for a group, but plans it anew if it gets more batches.
+    Copy,
 }
 
 impl Planner {
-    pub(super) fn new(bounds: JournalBounds) -> Planner {
-        Planner { bounds, files_max: FILES_MAX, deferred: Deferred::default(), write_backs: WriteBacks::default() }
+    pub(super) fn new(bounds: JournalBounds, write_once_bytes: Option<usize>) -> Planner {
+        let (commits, copies, deferred, write_backs) = Default::default();
+        Planner { bounds, write_once_bytes, files_max: FILES_MAX, commits, copies, deferred, write_backs }
     }
 
     /// A cycle and a group may be in flight, and together they must not keep more files open than this.
@@ -77,15 +101,17 @@ impl Planner {
     /// The size of a log's write, if that counts as small. All do, unless writing them twice costs more than their files
     /// and a commit.
     fn small_among(&self, dirty: &[Dirty]) -> impl Fn(&Dirty) -> Option<usize> + use<> {
-        let JournalBounds { file_cost_bytes, commit_cost_bytes, .. } = self.bounds;
+        let JournalBounds { file_cost_bytes, commit_cost_bytes, write_once_bytes, .. } = self.bounds;
+        let goes_by_drive = self.write_once_bytes.is_none() && self.commits.are_cheap();
+        let large_batch_bytes = if goes_by_drive { write_once_bytes } else { usize::MAX };
+        let large_bytes = self.write_once_bytes.unwrap_or(usize::MAX).min(ENTRY_ROOM_BYTES - SHARE_HEADER_BYTES + 1);
+        let is_large = move |log: &Dirty, bytes| bytes >= large_bytes || log.last_batch_bytes >= large_batch_bytes;
+        let size = move |log: &Dirty| log.journal_bytes.filter(|_| !log.is_copy(file_cost_bytes));
         let cost =
             move |log: &Dirty| if log.overwrites { file_cost_bytes / OVERWRITES_PER_FILE } else { file_cost_bytes };
-        let beyond_files = dirty.iter().filter_map(|log| log.journal_bytes?.checked_sub(cost(log)));
+        let beyond_files = dirty.iter().filter_map(|log| size(log)?.checked_sub(cost(log)));
         let are_all = beyond_files.sum::<usize>() <= commit_cost_bytes;
-        move |log| {
-            log.journal_bytes
-                .filter(|bytes| (are_all || *bytes <= cost(log)) && bytes + SHARE_HEADER_BYTES <= ENTRY_ROOM_BYTES)
-        }
+        move |log| size(log).filter(|bytes| !is_large(log, *bytes) && (are_all || *bytes <= cost(log)))
     }
 
     /// How many of these logs would use a journal.
@@ -102,6 +128,10 @@ impl Planner {
                 Route::Journal
             }
             Some(_) => Route::NextCycle,
+            None if log.is_copy(self.bounds.file_cost_bytes) => {
+                self.copies.push(log.id);
+                Route::Copy
+            }
             None if files < self.files_max && log.has_directory => {
                 files += 1;
                 Route::File
@@ -121,6 +151,6 @@ impl Planner {
 
     /// When the oldest group in flight was planned.
     pub(super) fn groups_since(&self) -> Option<Monotonic> {
-        self.deferred.begun.into_iter().chain(self.write_backs.in_flight_since).min()
+        [self.deferred.begun, self.write_backs.in_flight_since, self.copies.in_flight_since].into_iter().flatten().min()
     }
 }

@@ -2,12 +2,14 @@
 //!
 //! *Invariants*: a log's flushed end moves only after its cycle and all earlier cycles are durable. So a write-back
 //! begins only after the cycles that have its batches.
-//! *Not here*: when a cycle begins (`log_dir::pacer`), what is written where (`log_dir::planner`).
+//! *Not here*: when a cycle begins (`log_dir::cycles`), what is written where (`log_dir::planner`).
 //! *Why* the flush is not linked to its writes in the ring: that is no faster.
 
+mod copy;
 mod write_back;
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::future::join;
@@ -16,7 +18,7 @@ use replication::{AckError, Effects};
 use runtime::local::Pass;
 use storage::disk::{DiskError, DiskErrorReason};
 use storage::epoch_journal::EpochLsn;
-use storage::flush_cycle::{self, CycleOutcome};
+use storage::flush_cycle::{self, CycleOutcome, Written};
 use storage::journal::{EntryPlan, Lease};
 use storage::log::{FlushPlan, JournalledEnd, LogOutcome};
 
@@ -48,6 +50,7 @@ impl Logs {
     /// Begins the flush cycles of a directory for as long as the shard lives.
     pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
         dir.planner.borrow_mut().limit_files(self.replicas.log_memory.open_files_max() / self.dirs.all().len());
+        self.cx.rt.spawn(self.clone().run_copies(dir.clone()));
         let cycles = &dir.cycles;
         let mut due = None;
         loop {
@@ -81,7 +84,7 @@ impl Logs {
                 ));
             } else if let Some(group) = &due {
                 or(cycles.until_woken(), group.claim.admitted()).await;
-            } else if self.cx.is_stopping() && dir.writes_since().is_none() {
+            } else if self.cx.is_stopping() && dir.writes_since().is_none() && dir.planner.borrow().copies.is_empty() {
                 return dir.all_flushed.notify();
             } else {
                 cycles.until_woken().await;
@@ -119,8 +122,39 @@ impl Logs {
             let now = self.cx.rt.now();
             self.cx.metrics.cycle_writes(now.since(begun));
             dir.drive.on_cycle_written(now, now.since(begun), written.bytes());
-            written.flush(&dir.barrier).await
+            self.flush(dir, written, now.since(begun)).await
         };
+        self.with_epochs(dir, cycle, epochs, durable).await
+    }
+
+    /// Makes the writes of a group durable, which no producer waits for.
+    async fn write_in_background(&self, dir: &LogDir, plans: Vec<FlushPlan>) -> CycleOutcome {
+        let begun = self.cx.rt.now();
+        let written = flush_cycle::write(&dir.barrier, plans, None).await;
+        self.flush(dir, written, self.cx.rt.now().since(begun)).await
+    }
+
+    /// Flushes what was written, and tells the planner what a commit costs.
+    async fn flush(&self, dir: &LogDir, written: Written, write_time: Duration) -> CycleOutcome {
+        if !dir.barrier.commits_may_be_cheap || !written.needs_commit() {
+            return written.flush(&dir.barrier).await;
+        }
+        let begun = self.cx.rt.now();
+        let outcome = written.flush(&dir.barrier).await;
+        let now = self.cx.rt.now();
+        dir.planner.borrow_mut().commits.on_flushed(now, outcome.bytes, write_time, now.since(begun));
+        outcome
+    }
+
+    /// Runs the writes of a cycle or a group, and beside them those of its leader epochs.
+    async fn with_epochs(
+        &self,
+        dir: &Rc<LogDir>,
+        cycle: &FlushCycle,
+        epochs: Option<EpochLsn>,
+        durable: impl Future<Output = CycleOutcome>,
+    ) -> CycleOutcome {
+        let begun = self.cx.rt.now();
         let outcome = match epochs {
             None => durable.await,
             // A new leader epoch must be durable before its batches are acknowledged. An error fails the directory.
@@ -170,12 +204,16 @@ impl Logs {
         let now_ms = self.cx.monotonic_ms();
         let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
         let dirty = Vec::from_iter(dir.cycles.take_dirty().into_iter().filter_map(|id| {
-            let log = &table.get(id).filter(|replica| dir.holds(replica))?.log;
+            let replica = table.get(id).filter(|replica| dir.holds(replica))?;
+            let (log, journal_bytes) = (&replica.log, replica.log.journal_bytes());
+            let is_committed = replica.has_only_committed() && log.needs_flush();
             Some(Dirty {
                 id,
-                journal_bytes: log.journal_bytes(),
+                journal_bytes,
+                last_batch_bytes: log.last_batch_bytes(),
                 overwrites: log.overwrites(),
                 has_directory: log.has_directory(),
+                committed_bytes: is_committed.then(|| journal_bytes.unwrap_or_else(|| log.unflushed_bytes())),
             })
         }));
         let small_writes = dir.planner.borrow().small_writes(&dirty);
@@ -195,6 +233,10 @@ impl Logs {
                 }
                 Route::NextCycle => dir.cycles.add_dirty(id),
                 Route::Deferred => {}
+                Route::Copy => {
+                    replica.is_dirty = self.cx.config.injected.keep_copies_dirty;
+                    dir.copies_waiting.notify();
+                }
             }
         }
         let (entry, lease) = dir.end_entry(entry).unzip();

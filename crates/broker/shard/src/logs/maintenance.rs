@@ -11,7 +11,7 @@ use model::PartitionId;
 use replication::Effects;
 use replication::offsets::LogStartOffset;
 use runtime::local::{self, Pass};
-use storage::drive::{BackgroundWork, Claim, OPERATION_BYTES};
+use storage::drive::{Claim, OPERATION_BYTES, Work};
 use storage::log::{Log, MaintenanceDone, MaintenanceError, MaintenancePlan};
 
 use super::Logs;
@@ -35,7 +35,7 @@ struct Step {
 
 /// Queues a maintenance step for the drive's budget if the step saves a log's state. Any other step may run at once.
 pub(super) fn claim_drive_budget(dir: &LogDir, plan: &MaintenancePlan) -> Claim {
-    if plan.is_save() { dir.drive.claim(BackgroundWork::Upkeep, STATE_SAVE_COST_BYTES) } else { Claim::default() }
+    if plan.is_save() { dir.drive.claim(Work::Save, STATE_SAVE_COST_BYTES) } else { Claim::default() }
 }
 
 impl Logs {
@@ -79,7 +79,7 @@ impl Logs {
         while let Some(Step { plan, dir, at_work }) = next.take() {
             let claim = self.await_drive_budget(id, claim_drive_budget(&dir, &plan)).await;
             if self.cx.config.injected.leak_drive_budget {
-                std::mem::forget(dir.drive.claim(BackgroundWork::Upkeep, OPERATION_BYTES));
+                std::mem::forget(dir.drive.claim(Work::Save, OPERATION_BYTES));
             }
             let done = claim.run(plan.execute()).await;
             if let Some(error) = done.flush_error() {

@@ -7,6 +7,7 @@
 
 use mesh::message::{FetchOutcome, FetchPart, Fetched, Isolation, Unread};
 use model::{LeaderEpoch, PartitionId};
+use storage::drive::Work;
 use storage::log::ReadError;
 
 use super::Reads;
@@ -117,7 +118,7 @@ impl Reads {
         let dir = read.dir.clone();
         let done = match read
             .withhold_batch_above(limit.first_batch_bytes.unwrap_or(usize::MAX), part.offset)
-            .execute_paced()
+            .execute_as(Work::Backlog)
             .await
         {
             Ok(done) => done,
@@ -139,7 +140,7 @@ impl Reads {
             replica.log.apply_read(&done);
         }
         if let Some(ahead) = done.ahead {
-            dir.read_ahead(ahead, false);
+            dir.read_ahead(ahead);
         }
         fetched.aborted.retain(|aborted| aborted.first_offset < done.next_offset && !done.records.is_empty());
         fetched.aborted.shrink_to_fit();

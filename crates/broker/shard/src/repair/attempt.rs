@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use model::PartitionId;
+use storage::drive::Work;
 use storage::log::{CompactError, Obstacle, Repair, RepairError, Sources, Standing};
 
 use super::donor::Source;
 use super::{Case, POLL_INTERVAL, Repairs};
-use crate::log_dir::{Class, Step};
+use crate::log_dir::Step;
 use crate::logs::HeldLogFiles;
 use crate::replicas::Missing;
 
@@ -127,7 +128,7 @@ impl Repairs {
 
     /// Gives way to producers. Returns whether the repair goes on.
     async fn yield_to_producers(&self, id: PartitionId, held: &HeldLogFiles) -> bool {
-        held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
+        held.dir.pace(Work::Repair, Step::default(), |_| Some(f64::MAX)).await;
         self.should_continue(id, held)
     }
 

@@ -6,10 +6,11 @@
 use cluster::peer::excerpt::{ExcerptCalls, ExcerptRequest};
 use cluster::peer::hello::Hello;
 use net::stream::Accepted;
+use storage::drive::Work;
 use storage::log::Excerpt;
 
 use super::Repairs;
-use crate::log_dir::{Class, Step};
+use crate::log_dir::Step;
 use crate::logs::HeldLogFiles;
 use crate::peer;
 
@@ -27,7 +28,7 @@ impl Repairs {
             }
             None => self.logs.hold_for_peer_repair(id, offsets.start)?,
         };
-        held.dir.pace(Class::Repair, Step::default(), |_| Some(f64::MAX)).await;
+        held.dir.pace(Work::Repair, Step::default(), |_| Some(f64::MAX)).await;
         let excerpt = held.files.excerpt(offsets, limits::REPLICA_READ_BYTES).await;
         self.replicas.look_for_damage(id);
         excerpt.map_err(|error| error.to_string())

@@ -22,6 +22,7 @@ use replication::{AckError, Effects, Follower, Leader};
 use runtime::local::{Gate, Pass};
 use smallvec::SmallVec;
 use storage::checkpoints::Checkpoint;
+use storage::drive::Work;
 use storage::log::{Log, ReadDone, ReadError, ReadPlan, TailUsage};
 
 use super::readers::FollowerReaders;
@@ -175,6 +176,12 @@ impl LocalReplica {
         }
     }
 
+    /// Whether this is a follower whose leader has committed all its records already.
+    pub(crate) fn has_only_committed(&self) -> bool {
+        let Role::Follower(following) = &self.role else { return false };
+        following.follower.offsets().log_end().0 <= following.follower.leader_high_watermark()
+    }
+
     pub(crate) fn on_flushed(&mut self, flushed_end: i64, effects: &mut Effects) {
         let id = self.id;
         self.log.on_high_watermark(self.role.offsets().high_watermark().0);
@@ -259,10 +266,9 @@ impl PlannedRead {
     pub(crate) async fn execute(self) -> Result<ReadDone, ReadError> {
         self.plan.execute().await
     }
-    /// Executes the read like [`PlannedRead::execute`], but pauses as needed so that producers keep priority on the
-    /// disk.
-    pub(crate) async fn execute_paced(self) -> Result<ReadDone, ReadError> {
-        self.dir.read(self.plan).await
+    /// Executes the read as background work, which gives way to producers.
+    pub(crate) async fn execute_as(self, work: Work) -> Result<ReadDone, ReadError> {
+        self.dir.read(work, self.plan).await
     }
 }
 

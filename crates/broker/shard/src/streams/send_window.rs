@@ -8,12 +8,41 @@
 //! ```
 //!
 //! *Invariants*: a stream without bytes in flight may always send, so that even an empty window only slows it down.
+//! Committed records leave a part of the window to new ones, because the follower writes them as background work.
+
+use std::ops::{AddAssign, SubAssign};
 
 use model::Monotonic;
 use model::replication::WindowGrant;
 
 /// A stream asks for this many times its bytes in flight, so that a rising rate seldom has to wait for a grant.
 const HEADROOM_FACTOR: usize = 4;
+
+/// Bytes that are sent, and not yet acknowledged.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct InFlight {
+    pub(crate) bytes: usize,
+    /// The part of `bytes` that was committed before it was sent.
+    copy_bytes: usize,
+}
+
+impl InFlight {
+    pub(crate) fn new(bytes: usize, is_copy: bool) -> InFlight {
+        InFlight { bytes, copy_bytes: if is_copy { bytes } else { 0 } }
+    }
+}
+
+impl AddAssign for InFlight {
+    fn add_assign(&mut self, more: InFlight) {
+        *self = InFlight { bytes: self.bytes + more.bytes, copy_bytes: self.copy_bytes + more.copy_bytes };
+    }
+}
+
+impl SubAssign for InFlight {
+    fn sub_assign(&mut self, less: InFlight) {
+        *self = InFlight { bytes: self.bytes - less.bytes, copy_bytes: self.copy_bytes - less.copy_bytes };
+    }
+}
 
 pub(crate) struct SendWindow {
     bytes: usize,
@@ -52,15 +81,27 @@ impl SendWindow {
         if self.is_granted { self.bytes } else { 0 }
     }
 
-    /// How many more bytes the stream may send. The last batch may exceed them.
-    pub(crate) fn room(&self, in_flight_bytes: usize) -> usize {
-        self.bytes.max(1).saturating_sub(in_flight_bytes)
+    /// How many more bytes the stream may send. The last batch may exceed them. If that batch is a copy, it takes no room
+    /// from new records.
+    pub(crate) fn room(&self, in_flight: InFlight) -> usize {
+        let excess_bytes = in_flight.copy_bytes.saturating_sub(self.copy_bytes_max());
+        self.bytes.max(1).saturating_sub(in_flight.bytes - excess_bytes)
+    }
+
+    /// As [`Self::room`], for records that are committed already.
+    pub(crate) fn copy_room(&self, in_flight: InFlight) -> usize {
+        self.room(in_flight).min(self.copy_bytes_max().saturating_sub(in_flight.copy_bytes))
+    }
+
+    /// More than one partition gets, so that one which the follower ignores does not stop the other copies.
+    fn copy_bytes_max(&self) -> usize {
+        (self.bytes - self.bytes / 16).max(1)
     }
 
     /// As [`Self::room`], for one partition. It leaves an eighth of the window to the others, because a follower may
     /// ignore a partition for seconds.
     pub(crate) fn partition_room(&self, in_flight_bytes: usize) -> usize {
-        self.room(in_flight_bytes + self.bytes / 8)
+        self.bytes.max(1).saturating_sub(in_flight_bytes + self.bytes / 8)
     }
 
     pub(crate) fn on_grant(&mut self, grant: WindowGrant) {
@@ -107,9 +148,22 @@ mod tests {
         window
     }
 
+    fn new(bytes: usize) -> InFlight {
+        InFlight::new(bytes, false)
+    }
+
+    #[test]
+    fn copies_leave_room_for_new_records_even_after_a_large_batch() {
+        let (window, copies) = (granted(MIB), |bytes| InFlight::new(bytes, true));
+        let rooms = |in_flight| [window.copy_room(in_flight), window.room(in_flight)];
+        assert_eq!(rooms(copies(MIB / 2)), [7 * MIB / 16, MIB / 2]);
+        assert_eq!(rooms(copies(2 * MIB)), [0, MIB / 16]);
+        assert_eq!(rooms(new(MIB)), [0, 0]);
+    }
+
     #[test]
     fn an_older_follower_gets_the_window_of_its_hello_and_no_new_entries() {
-        let sizes = [None, Some(0), Some(2 << 20), Some(u32::MAX)].map(|bytes| SendWindow::fixed(bytes).room(0));
+        let sizes = [None, Some(0), Some(2 << 20), Some(u32::MAX)].map(|bytes| SendWindow::fixed(bytes).room(new(0)));
         assert_eq!(sizes, [16 * MIB, MIB / 2, 2 * MIB, 16 * MIB]);
         let mut window = SendWindow::fixed(None);
         assert_eq!((window.on_sent(16 * MIB, Monotonic(0)), window.take_obeyed(0)), (None, None));
@@ -118,13 +172,13 @@ mod tests {
     #[test]
     fn an_empty_window_lets_one_batch_pass_at_a_time() {
         let window = granted(0);
-        assert_eq!([window.room(0), window.partition_room(0), window.room(100)], [1, 1, 0]);
+        assert_eq!([window.room(new(0)), window.partition_room(0), window.room(new(100))], [1, 1, 0]);
     }
 
     #[test]
     fn one_partition_leaves_room_for_the_others() {
         let window = granted(16 * MIB);
-        assert_eq!([window.partition_room(14 * MIB), window.room(14 * MIB)], [0, 2 * MIB]);
+        assert_eq!([window.partition_room(14 * MIB), window.room(new(14 * MIB))], [0, 2 * MIB]);
     }
 
     #[test]

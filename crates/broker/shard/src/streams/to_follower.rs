@@ -18,7 +18,7 @@ use runtime::Rt;
 use runtime::local::Notify;
 use storage::log::ReadDone;
 
-use super::send_window::SendWindow;
+use super::send_window::{InFlight, SendWindow};
 use crate::Map;
 
 pub(crate) struct StreamToFollower {
@@ -61,7 +61,7 @@ pub(crate) struct State {
     to_read: [VecDeque<PartitionId>; 4],
     /// The records that were read from the disk for a partition from `to_read`, and the session that they are for.
     pub(crate) disk_chunk: Option<(PartitionId, u32, ReadDone)>,
-    pub(crate) in_flight_bytes: usize,
+    pub(crate) in_flight: InFlight,
     /// The session and the number of each partition's latest question that the confirmer has not taken yet.
     pub(crate) questions: Map<PartitionId, (u32, u64)>,
 }
@@ -109,12 +109,12 @@ pub(crate) struct Cursor {
 pub(crate) struct SendProgress {
     pub(crate) cursor: Cursor,
     /// End offset and size of each unacknowledged chunk, oldest first.
-    sent: VecDeque<(i64, usize)>,
+    sent: VecDeque<(i64, InFlight)>,
     is_ready: bool,
     has_moved: bool,
     pub(crate) is_reading: bool,
-    /// The leader's log end offset at the last read from the disk.
-    pub(crate) log_end_at_read: Option<i64>,
+    /// Whether records have been read from the disk in this session.
+    pub(crate) was_read: bool,
     /// Consumers read from the follower, so it gets each new high watermark at once.
     has_readers: bool,
     /// Until then, no consumer is sent to the follower.
@@ -268,7 +268,7 @@ impl StreamToFollower {
                 is_ready: true,
                 has_moved: true,
                 is_reading: false,
-                log_end_at_read: None,
+                was_read: false,
                 has_readers: false,
                 unreadable_until: Monotonic(0),
             };
@@ -284,9 +284,9 @@ impl StreamToFollower {
         let state = &mut *self.state.borrow_mut();
         let Some(progress) = state.progress_in_session(id, session) else { return };
         let is_behind = progress.cursor.next_offset < log_end;
-        let bytes = progress.on_ack(flushed_end_offset);
-        let was_full = self.window.borrow().room(state.in_flight_bytes) == 0;
-        state.in_flight_bytes -= bytes;
+        let acked = progress.on_ack(flushed_end_offset);
+        let was_full = state.disk_chunk.is_some() || self.window.borrow().room(state.in_flight) == 0;
+        state.in_flight -= acked;
         self.acked.notify();
         if is_behind && state.make_ready(id) || was_full {
             self.wake_sender.notify();
@@ -296,7 +296,7 @@ impl StreamToFollower {
     /// The records that were read from the disk, if the window has room for them.
     pub(crate) fn take_disk_chunk(&self) -> Option<(PartitionId, u32, ReadDone)> {
         let state = &mut *self.state.borrow_mut();
-        state.disk_chunk.take_if(|_| self.window.borrow().room(state.in_flight_bytes) > 0)
+        state.disk_chunk.take_if(|_| self.window.borrow().copy_room(state.in_flight) > 0)
     }
 
     /// The follower has changed the window. The partitions that the old window held back may go on.
@@ -391,7 +391,7 @@ impl State {
             && !std::mem::replace(&mut progress.is_reading, true)
         {
             let queue = &mut self.to_read[urgency as usize];
-            let continues_copy = urgency == Urgency::Added && progress.log_end_at_read.is_some();
+            let continues_copy = urgency == Urgency::Added && progress.was_read;
             queue.insert(
                 if continues_copy { queue.len().min(limits::COPIES_PER_STREAM_MAX - 1) } else { queue.len() },
                 id,
@@ -428,32 +428,32 @@ impl State {
 
     /// Notes that the partition's records up to `next_offset` are being sent, along with its high watermark and log
     /// start offset.
-    pub(crate) fn on_sent(&mut self, id: PartitionId, next_offset: i64, bytes: usize) {
+    pub(crate) fn on_sent(&mut self, id: PartitionId, next_offset: i64, sent: InFlight) {
         let Some(progress) = self.open.get_mut(&id) else { return };
         progress.cursor.next_offset = next_offset;
-        progress.cursor.in_flight_bytes += bytes;
+        progress.cursor.in_flight_bytes += sent.bytes;
         progress.has_moved = false;
-        progress.sent.push_back((next_offset, bytes));
-        self.in_flight_bytes += bytes;
+        progress.sent.push_back((next_offset, sent));
+        self.in_flight += sent;
     }
 
     fn remove_partition(&mut self, id: PartitionId) -> Option<SendProgress> {
         let progress = self.open.remove(&id)?;
-        self.in_flight_bytes -= progress.cursor.in_flight_bytes;
+        progress.sent.iter().for_each(|(_, sent)| self.in_flight -= *sent);
         Some(progress)
     }
 }
 
 impl SendProgress {
-    /// Removes the data that this ack covers, and returns its size in bytes.
-    fn on_ack(&mut self, flushed_end_offset: i64) -> usize {
-        let mut bytes = 0;
+    /// Removes the data that this ack covers, and returns its size.
+    fn on_ack(&mut self, flushed_end_offset: i64) -> InFlight {
+        let mut acked = InFlight::default();
         while let Some((_, sent)) = self.sent.front().filter(|(end, _)| *end <= flushed_end_offset) {
-            bytes += sent;
+            acked += *sent;
             self.sent.pop_front();
         }
-        self.cursor.in_flight_bytes -= bytes;
-        bytes
+        self.cursor.in_flight_bytes -= acked.bytes;
+        acked
     }
 }
 

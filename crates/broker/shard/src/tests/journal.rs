@@ -6,7 +6,7 @@ use std::time::Duration;
 use metadata::change::{Action, ChangePartitions, PartitionChange, PartitionRecord};
 use model::Id;
 use runtime::local::OneshotReceiver;
-use storage::drive::BackgroundWork;
+use storage::drive::Work;
 use storage::journal::Contents;
 
 use super::rig::{Rig, id};
@@ -78,7 +78,7 @@ fn logs_gather_records_again_once_the_journal_is_emptied() {
     let rig = journalled_rig();
     let produce = || (1..LOGS).for_each(|partition| rig.produce(partition, 100));
     move_first_partition(&rig, 2);
-    let busy = rig.shard.dirs.all()[0].drive.claim(BackgroundWork::WriteBack, 1 << 40);
+    let busy = rig.shard.dirs.all()[0].drive.claim(Work::WriteBack, 1 << 40);
     let returned = begin_move(&rig, 1);
     rig.pass(Duration::from_millis(10));
     // These records go to the logs' own files, which frees the journal while a group still waits for the budget.

@@ -11,7 +11,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     for _ in 0..BATCHES {
         rig.produce(0, 100_000);
     }
-    rig.pass(Duration::from_millis(250));
+    rig.pass(storage::drive::PRODUCERS_RECENT);
     let (mut at, mut fetches, mut waited) = (0, 0, Vec::new());
     while at < BATCHES {
         let before_ns = rig.now_ns();
@@ -26,7 +26,7 @@ fn a_consumer_of_a_backlog_waits_for_the_disk_only_at_the_start() {
     let before_ns = rig.now_ns();
     rig.fetch(0, BATCHES - 20, 1 << 20);
     assert_eq!(rig.now_ns(), before_ns, "the tail is in memory");
-    assert_eq!(rig.shard.dirs.all()[0].reads_ahead(), 0);
+    assert_eq!(rig.shard.dirs.all()[0].reads_ahead.get(), 0);
 }
 
 #[test]

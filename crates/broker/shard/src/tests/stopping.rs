@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use storage::disk::sim_block_on;
-use storage::drive::BackgroundWork;
+use storage::drive::Work;
 
 use super::rig::{Rig, id};
 
@@ -44,7 +44,7 @@ fn a_stop_writes_its_checkpoint_although_the_drive_has_no_room_for_saves() {
     let rig = Rig::new(1);
     rig.produce(0, 100);
     let dir = &rig.shard.dirs.all()[0];
-    let _busy = dir.drive.claim(BackgroundWork::Upkeep, 1 << 40);
+    let _busy = dir.drive.claim(Work::Save, 1 << 40);
     rig.stop(Duration::from_millis(100));
     assert_eq!(dir.recovery.high_watermark_of(id(0)), 1);
     assert_eq!(rig.shard.replicas.table().get(id(0)).unwrap().log.recovery_point(), 0);

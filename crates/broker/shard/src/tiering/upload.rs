@@ -9,12 +9,13 @@
 use std::ops::Range;
 
 use futures_util::stream::{self, TryStreamExt};
+use storage::drive::Work;
 use storage::log::{NewBlock, ReadError};
 use tier::{Attempt, Entry, Kind, List, Part, Place, TierError};
 
 use super::Tiering;
 use super::job::{Failure, Job};
-use crate::log_dir::{Class, Step};
+use crate::log_dir::Step;
 use crate::replicas::TierStep;
 
 pub(super) const PARTS_AT_ONCE: usize = 4;
@@ -141,7 +142,7 @@ impl Job<'_> {
         };
         let led = || replicas.led(self.id, Some(self.leader_epoch)).map_err(|_| Failure::Outdated);
         let dir = led()?.dir.clone();
-        // A second segment in the backlog shows that the pacer's share does not keep up with the producers.
+        // A second segment in the backlog shows that the uploads' share of the processor does not keep up with the producers.
         let is_urgent = self.ready().nth(1).is_some() || !dir.has_producers();
         let _turn = if is_urgent { None } else { Some(replicas.remote.upload_turn.acquire(1).await) };
         let begun = cx.rt.now();
@@ -154,11 +155,11 @@ impl Job<'_> {
             replica.plan_read(start..end, self.remote.block_bytes(), true).map(|read| (read, aborts))
         };
         let (read, aborts) = planned.map_err(failed)?;
-        let mut done = read.execute_paced().await.map_err(failed)?;
+        let mut done = read.execute_as(Work::Upload).await.map_err(failed)?;
         led()?.log.apply_read(&done);
-        done.ahead.take().filter(|_| is_urgent).into_iter().for_each(|ahead| dir.read_ahead(ahead, false));
+        done.ahead.take().filter(|_| is_urgent).into_iter().for_each(|ahead| dir.read_ahead(ahead));
         let step = Step { time: cx.rt.now().since(begun), bytes: done.records.len(), is_urgent };
-        dir.pace(Class::Upload, step, |_| Some(f64::INFINITY)).await;
+        dir.pace(Work::Upload, step, |_| Some(f64::INFINITY)).await;
         NewBlock::of(start, &done, &aborts).await.ok_or(Failure::Outdated)
     }
 }

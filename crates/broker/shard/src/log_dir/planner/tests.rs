@@ -1,5 +1,7 @@
 //! Each test is a transcript: the sizes of some logs in KiB, and what the planner makes of them.
 
+use std::time::Duration;
+
 use model::TopicId;
 use storage::log::Unwritten;
 
@@ -15,16 +17,61 @@ fn numbers(group: Vec<PartitionId>) -> Vec<i32> {
     group.into_iter().map(|id| id.partition).collect()
 }
 
-fn cycle(sizes: &[usize], has_entry: bool) -> String {
-    let log = |(kib, number): (&usize, i32)| Dirty {
+fn planner() -> Planner {
+    Planner::new(JournalBounds::default(), None)
+}
+
+fn dirty(number: i32, kib: usize) -> Dirty {
+    Dirty {
         id: id(1, number),
         journal_bytes: Some(kib << 10),
+        last_batch_bytes: kib << 10,
         overwrites: false,
         has_directory: true,
-    };
-    let routes =
-        Planner::new(JournalBounds::default()).cycle(NOW, &Vec::from_iter(sizes.iter().zip(0..).map(log)), has_entry);
+        committed_bytes: None,
+    }
+}
+
+fn routes(planner: &mut Planner, sizes: &[usize], has_entry: bool) -> String {
+    let logs = Vec::from_iter(sizes.iter().zip(0..).map(|(kib, number)| dirty(number, *kib)));
+    let routes = planner.cycle(NOW, &logs, has_entry);
     Vec::from_iter(routes.chunk_by(PartialEq::eq).map(|run| format!("{} {:?}", run.len(), run[0]))).join(", ")
+}
+
+fn cycle(sizes: &[usize], has_entry: bool) -> String {
+    routes(&mut planner(), sizes, has_entry)
+}
+
+#[test]
+fn cheap_commits_lower_the_size_of_small_writes_and_the_operator_has_the_last_word() {
+    let lone = |write_once_kib: Option<usize>, commit_us| {
+        let mut planner = Planner::new(JournalBounds::default(), write_once_kib.map(|kib| kib << 10));
+        planner.commits.on_flushed(NOW, 4096, Duration::from_micros(50), Duration::from_micros(commit_us));
+        [8, 16, 24, 100, 200].into_iter().find(|kib| routes(&mut planner, &[*kib], true) == "1 File")
+    };
+    assert_eq!([lone(None, 50), lone(None, 5_000)], [Some(24), Some(200)]);
+    assert_eq!([lone(Some(12), 50), lone(Some(12), 5_000), lone(Some(1_000), 50)], [Some(16), Some(16), Some(200)]);
+}
+
+#[test]
+fn small_batches_that_a_busy_shard_joins_keep_the_journal_unless_the_operator_favours_endurance() {
+    let route = |write_once_bytes| {
+        let mut planner = Planner::new(JournalBounds::default(), write_once_bytes);
+        planner.commits.on_flushed(NOW, 4096, Duration::from_micros(50), Duration::from_micros(50));
+        planner.cycle(NOW, &[Dirty { last_batch_bytes: 15 << 10, ..dirty(0, 45) }], true)[0]
+    };
+    assert_eq!([route(None), route(Some(24 << 10))], [Route::Journal, Route::File]);
+}
+
+#[test]
+fn large_committed_writes_wait_for_a_group_until_the_log_gets_a_newer_batch() {
+    let mut planner = planner();
+    let committed = |number, kib| Dirty { committed_bytes: Some(kib << 10), ..dirty(number, kib) };
+    let logs = [committed(0, 100), committed(1, 4), dirty(2, 100)];
+    assert_eq!(planner.cycle(NOW, &logs, true), [Route::Copy, Route::Journal, Route::Journal]);
+    assert_eq!(planner.cycle(NOW, &[committed(0, 200)], true), [Route::Copy]);
+    assert_eq!(numbers(planner.copies.waiting().collect()), [0]);
+    assert_eq!(planner.cycle(NOW, &[dirty(0, 201)], true), [Route::File]);
 }
 
 #[test]
@@ -39,8 +86,8 @@ fn small_cycles_and_small_writes_use_the_journal() {
 #[test]
 fn a_busy_shard_writes_the_usual_batches_of_clients_to_reused_segments_only_once() {
     let route = |logs, kib: usize, overwrites| {
-        let log = |number| Dirty { id: id(1, number), journal_bytes: Some(kib << 10), overwrites, has_directory: true };
-        Planner::new(JournalBounds::default()).cycle(NOW, &Vec::from_iter((0..logs).map(log)), true)[0]
+        let log = |number| Dirty { overwrites, ..dirty(number, kib) };
+        planner().cycle(NOW, &Vec::from_iter((0..logs).map(log)), true)[0]
     };
     assert_eq!(route(32, 16, true), Route::File);
     assert_eq!([route(32, 16, false), route(32, 8, true), route(4, 16, true)], [Route::Journal; 3]);
@@ -54,10 +101,9 @@ fn the_work_of_a_cycle_is_bounded() {
 
 #[test]
 fn new_logs_are_written_in_small_groups_in_which_topics_take_turns() {
-    let mut planner = Planner::new(JournalBounds::default());
+    let mut planner = planner();
     let ids = (0..9).map(|number| id(1, number)).chain([id(2, 77)]);
-    let dirty =
-        Vec::from_iter(ids.map(|id| Dirty { id, journal_bytes: None, overwrites: false, has_directory: false }));
+    let dirty = Vec::from_iter(ids.map(|id| Dirty { id, journal_bytes: None, has_directory: false, ..dirty(0, 0) }));
     assert_eq!(planner.cycle(NOW, &dirty, true), [Route::Deferred; 10]);
     assert_eq!(numbers(planner.deferred_group(NOW, |_| true)), [0, 77, 1, 2, 3, 4, 5, 6]);
     assert_eq!((planner.deferred_group(NOW, |_| true), planner.groups_since()), (Vec::new(), Some(NOW)));

@@ -8,8 +8,7 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use model::PartitionId;
-use storage::drive::{BackgroundWork, Claim, OPERATION_BYTES};
-use storage::flush_cycle;
+use storage::drive::{Claim, OPERATION_BYTES, Work};
 
 use super::{FlushCycle, trust};
 use crate::log_dir::LogDir;
@@ -58,7 +57,7 @@ impl Logs {
         // one.
         write_backs.in_flight_since = None;
         let bytes = ids.iter().map(|id| unwritten(*id).bytes + OPERATION_BYTES).sum();
-        Some(DueWriteBacks { ids, claim: dir.drive.claim(BackgroundWork::WriteBack, bytes) })
+        Some(DueWriteBacks { ids, claim: dir.drive.claim(Work::WriteBack, bytes) })
     }
 
     /// Plans the writes of a group that the drive's budget has admitted, and starts the task that executes them.
@@ -79,7 +78,7 @@ impl Logs {
         let dir = dir.clone();
         self.cx.rt.spawn(async move {
             dir.cycles.until_oldest(next_cycle).await;
-            let outcome = claim.run(flush_cycle::flush(&dir.barrier, plans, None)).await;
+            let outcome = claim.run(logs.write_in_background(&dir, plans)).await;
             trust(&dir, &outcome);
             logs.apply_cycle(&dir, group, outcome);
             dir.on_written_back();

@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::streams::send_window::SendWindow;
+use crate::streams::send_window::{InFlight, SendWindow};
 
 const MIB: usize = 1 << 20;
 
@@ -62,7 +62,8 @@ impl Shard {
             *in_flight_bytes = 0;
         }
         reports.extend(window.take_obeyed(*in_flight_bytes).map(Report::Obeyed));
-        let bytes = window.room(*in_flight_bytes).min(load_bytes.saturating_sub(*in_flight_bytes));
+        let bytes =
+            window.room(InFlight::new(*in_flight_bytes, false)).min(load_bytes.saturating_sub(*in_flight_bytes));
         if bytes > 0 {
             *in_flight_bytes += bytes;
             reports.extend(window.on_sent(*in_flight_bytes, self.now).map(Report::Need));

@@ -1,0 +1,128 @@
+//! Admits the waiting claims of all shards while the budget has room. Pure: callers pass the time in.
+//!
+//! *Invariants*: a claim is admitted while the bytes in flight are below the budget, even if it then exceeds the budget.
+//! So no claim is too large. A measurement holds the other claims back for a limited time.
+//! *Not here*: the size of the budget (`budget`), the order (`queue`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use model::{Monotonic, ShardId};
+
+use super::Work;
+use super::budget::{Budget, Operation, Producers};
+use super::queue::{ClaimId, FairQueue, Waiting};
+use super::work::PIECE_BYTES;
+
+/// A measurement is given up after this long, because a shard that stalls keeps its claims.
+const MEASUREMENT_TIME_MAX: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct Admission {
+    budget: Budget,
+    queue: FairQueue,
+    admitted: BTreeMap<u64, Admitted>,
+    in_flight_bytes: usize,
+    /// The number of the admitted claim that has had no other beside it so far.
+    alone: Option<u64>,
+    measurement: Option<Measurement>,
+    last_number: u64,
+    stopped_shards: BTreeSet<usize>,
+}
+
+struct Admitted {
+    shard: ShardId,
+    bytes: usize,
+    in_flight_bytes: usize,
+}
+
+/// A claim that waits until nothing is in flight, and then runs alone, to measure its class's unloaded time.
+#[derive(Clone, Copy)]
+struct Measurement {
+    id: ClaimId,
+    deadline: Monotonic,
+}
+
+impl Admission {
+    pub(super) fn add(&mut self, shard: ShardId, work: Work, bytes: usize) -> ClaimId {
+        self.last_number += 1;
+        let id = ClaimId { work, number: self.last_number };
+        if !self.stopped_shards.contains(&shard.0) {
+            self.queue.push(Waiting { id, shard, bytes, waker: None });
+        }
+        id
+    }
+
+    /// Returns the wakers of the claims that are admitted now.
+    pub(super) fn admit(&mut self, now: Monotonic) -> Vec<Waker> {
+        let mut wakers = Vec::new();
+        while let Some((id, bytes)) = self.next(now) {
+            let Waiting { shard, waker, bytes: wanted, .. } = self.queue.take_turn(id, bytes);
+            self.alone = (self.admitted.is_empty() && bytes == least_bytes(id.work, wanted)).then_some(id.number);
+            self.in_flight_bytes += bytes;
+            self.admitted.insert(id.number, Admitted { shard, bytes, in_flight_bytes: self.in_flight_bytes });
+            wakers.extend(waker);
+        }
+        wakers
+    }
+
+    /// The claim that may begin now, and the bytes that it gets.
+    fn next(&mut self, now: Monotonic) -> Option<(ClaimId, usize)> {
+        if let Some(late) = self.measurement.take_if(|measurement| now >= measurement.deadline) {
+            self.budget.postpone_measurement(late.id.work, now);
+        }
+        let &Waiting { id, bytes, .. } = self.queue.next()?;
+        if self.measurement.is_none() && self.budget.is_measurement_due(id.work, now) {
+            self.measurement = Some(Measurement { id, deadline: now.after(MEASUREMENT_TIME_MAX) });
+        }
+        if let Some(Measurement { id, .. }) = self.measurement {
+            let claim = self.queue.get_mut(id).filter(|_| self.admitted.is_empty())?;
+            return Some((id, least_bytes(id.work, claim.bytes)));
+        }
+        let room_bytes = self.budget.bytes().saturating_sub(self.in_flight_bytes);
+        (room_bytes > 0 || self.admitted.is_empty()).then(|| (id, room_bytes.clamp(least_bytes(id.work, bytes), bytes)))
+    }
+
+    pub(super) fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    /// Returns the bytes that the claim may transfer, once it is admitted. A stopped shard's claims have no limit.
+    pub(super) fn poll(&mut self, id: ClaimId, waker: &Waker) -> Poll<usize> {
+        match self.queue.get_mut(id) {
+            Some(waiting) => {
+                waiting.waker = Some(waker.clone());
+                Poll::Pending
+            }
+            None => Poll::Ready(self.admitted.get(&id.number).map_or(usize::MAX, |claim| claim.bytes)),
+        }
+    }
+
+    /// The work of an admitted claim has taken `time`.
+    pub(super) fn on_ended(&mut self, now: Monotonic, id: ClaimId, time: Duration, producers: Producers) {
+        let Some(&Admitted { bytes, in_flight_bytes, .. }) = self.admitted.get(&id.number) else { return };
+        let was_alone = self.alone == Some(id.number);
+        self.budget.on_ended(now, &Operation { work: id.work, bytes, in_flight_bytes, time, was_alone }, producers);
+    }
+
+    pub(super) fn remove(&mut self, id: ClaimId) {
+        self.queue.remove(id);
+        self.in_flight_bytes -= self.admitted.remove(&id.number).map_or(0, |claim| claim.bytes);
+        self.measurement.take_if(|measurement| measurement.id == id);
+    }
+
+    /// Removes a stopped shard's claims. Its later claims are admitted at once, and take none of the budget. Returns
+    /// the wakers of the removed claims.
+    pub(super) fn remove_shard(&mut self, shard: ShardId) -> Vec<Waker> {
+        self.stopped_shards.insert(shard.0);
+        self.measurement = None;
+        self.admitted.retain(|_, claim| claim.shard != shard);
+        self.in_flight_bytes = self.admitted.values().map(|claim| claim.bytes).sum();
+        self.queue.remove_shard(shard).into_iter().filter_map(|claim| claim.waker).collect()
+    }
+}
+
+fn least_bytes(work: Work, wanted_bytes: usize) -> usize {
+    if work.is_divisible() { wanted_bytes.min(PIECE_BYTES) } else { wanted_bytes }
+}

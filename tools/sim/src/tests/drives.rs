@@ -1,0 +1,79 @@
+//! Tests of what the brokers ask of their drives: a follower's copying, and the bytes that are written for a record.
+
+use crate::script::{ALL, Cluster, LEADER};
+use crate::world::{Crash, MS, SECOND};
+
+const PARTITIONS: i32 = 17;
+/// The partition that has no backlog.
+const QUIET: i32 = 0;
+const BATCH_BYTES: usize = 250_000;
+/// A drive of 50 MB/s.
+const NS_PER_KIB: u64 = 20_480;
+
+/// Broker 3 has a slow drive, and returns to a backlog of 40 MB from 8 shards.
+fn with_returning_follower() -> Cluster {
+    let mut cluster = Cluster::ready(1, &[8, 1, 8]);
+    cluster.create_topic(PARTITIONS, &[1, 3], &[("min.insync.replicas", "1")]);
+    (0..PARTITIONS).for_each(|partition| _ = cluster.produce(1, partition, b"first", ALL).expect("all are up"));
+    cluster.crash(3, Crash::Kill);
+    cluster.until("broker 3 has left", |it| (0..PARTITIONS).all(|partition| it.isr(partition) == [1]));
+    let value = vec![7; BATCH_BYTES];
+    for partition in (1..PARTITIONS).cycle().take(160) {
+        cluster.produce(1, partition, &value, LEADER).expect("it leads");
+    }
+    cluster.disk(3).set_queue_ns_per_kib(NS_PER_KIB);
+    cluster.start(3);
+    cluster.until("broker 3 is in sync with the quiet partition", |it| it.isr(QUIET).len() == 2);
+    cluster
+}
+
+fn is_in_sync(cluster: &Cluster) -> bool {
+    (0..PARTITIONS).all(|partition| cluster.isr(partition).len() == 2)
+}
+
+#[test]
+fn a_follower_that_catches_up_delays_producers_little_and_gets_most_of_its_drive() {
+    let mut cluster = with_returning_follower();
+    let (begun_ns, written_bytes, mut waits_ns) = (cluster.now_ns(), cluster.disk(3).written_bytes(), Vec::new());
+    while !is_in_sync(&cluster) {
+        let sent_ns = cluster.now_ns();
+        cluster.produce(1, QUIET, b"live", ALL).expect("both are in sync");
+        waits_ns.push(cluster.now_ns() - sent_ns);
+    }
+    let busy_ns = (cluster.disk(3).written_bytes() - written_bytes) / 1024 * NS_PER_KIB;
+    waits_ns.sort_unstable();
+    assert!(waits_ns.len() > 10 && waits_ns[waits_ns.len() / 2] < 25 * MS, "{waits_ns:?}");
+    assert!(4 * busy_ns > 3 * (cluster.now_ns() - begun_ns), "the drive was busy for {busy_ns} ns");
+}
+
+#[test]
+fn a_follower_joins_while_producers_take_most_of_its_drive() {
+    let (mut cluster, value) = (with_returning_follower(), vec![7; BATCH_BYTES]);
+    let deadline_ns = cluster.now_ns() + 3 * SECOND;
+    while !is_in_sync(&cluster) {
+        assert!(cluster.now_ns() < deadline_ns, "the copy gets less than a quarter of the drive");
+        let pending = [(); 4].map(|()| cluster.begin_produce(1, QUIET, &[&value], ALL));
+        pending.into_iter().for_each(|it| _ = cluster.finish(it).expect("both are in sync"));
+    }
+}
+
+#[test]
+fn a_follower_that_stops_while_it_copies_writes_what_it_has_received() {
+    let mut cluster = with_returning_follower();
+    cluster.begin_stop(3);
+    cluster.until_stopped(3);
+    cluster.start(3);
+    cluster.until("broker 3 is in sync", |it| is_in_sync(it));
+    (0..PARTITIONS).for_each(|partition| cluster.until_equal(partition));
+}
+
+#[test]
+fn the_metrics_count_what_the_drive_has_written() {
+    let mut cluster = Cluster::ready(1, &[1]);
+    cluster.create_topic(1, &[1], &[]);
+    cluster.produce(1, 0, &vec![7; BATCH_BYTES], ALL).expect("it leads");
+    let metrics = cluster.metrics(1).expect("it runs");
+    let counted = || metrics.directories.get().expect("they are open")[0].written.get();
+    cluster.until("the batch is counted", |_| counted() > BATCH_BYTES as u64);
+    assert!(counted() <= cluster.disk(1).written_bytes());
+}
