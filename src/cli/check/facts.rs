@@ -157,6 +157,8 @@ pub(super) struct Speed {
     /// Of a small durable write.
     pub(super) median: Duration,
     pub(super) p99: Duration,
+    /// Whether io_uring would hand most small writes to a thread of the kernel, because they cannot begin at once.
+    pub(super) needs_worker: bool,
 }
 
 pub(super) struct Network {

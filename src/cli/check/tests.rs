@@ -71,7 +71,13 @@ fn card(processor_of: fn(usize) -> usize) -> Device {
 
 fn measured(bytes_per_second: f64, latency_us: u64) -> Option<DiskTest> {
     let median = Duration::from_micros(latency_us);
-    Some(DiskTest::Measured(Speed { bytes_per_second, small_writes_per_second: 3_000.0, median, p99: median * 2 }))
+    Some(DiskTest::Measured(Speed {
+        bytes_per_second,
+        small_writes_per_second: 3_000.0,
+        median,
+        p99: median * 2,
+        needs_worker: false,
+    }))
 }
 
 fn dir(facts: &mut Facts) -> &mut Directory {
@@ -128,6 +134,20 @@ fn interrupts_on_few_processors_are_warned_of() {
         it.host.devices = vec![card(|_| 0)];
         it.host.devices[0].cpus_by_irq.truncate(3);
     });
+}
+
+#[test]
+fn xfs_is_advised_lazytime_only_while_that_may_save_a_thread() {
+    let with_worker = |options: &'static str| {
+        move |facts: &mut Facts| {
+            let Some(DiskTest::Measured(speed)) = &mut dir(facts).disk_test else { unreachable!() };
+            speed.needs_worker = true;
+            disk(facts).options = options.into();
+        }
+    };
+    finds("file times", Fine, "need no thread", |_| {});
+    finds("file times", Warning, "mount -o remount,lazytime /data", with_worker("noatime"));
+    finds("file times", Fine, "does not help", with_worker("lazytime,noatime"));
 }
 
 #[test]

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 150;
+/// Below this rate of batches, a drive mostly writes other things.
+const AMPLIFICATION_BYTES_PER_SECOND_MIN: f64 = 100e3;
 
 /// A number of durations, and their sum in ns.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -49,6 +51,10 @@ pub(super) struct Sample {
     pub(super) produced: f64,
     pub(super) consumed: f64,
     pub(super) records: f64,
+    /// The batches that were stored, as leader or as follower, and what the drives have written. Both are 0 for a broker
+    /// that does not know the second.
+    pub(super) stored: f64,
+    pub(super) written: f64,
     /// The seconds of processor time that the shard has worked, without the time spent busy-polling.
     pub(super) busy: f64,
     /// The number of connections that were refused, or could not be accepted.
@@ -66,6 +72,8 @@ impl Sample {
             produced: shard.produce_bytes.get() as f64,
             consumed: shard.fetch_bytes.get() as f64,
             records: shard.produce_records.get() as f64,
+            stored: (shard.produce_bytes.get() + shard.replicated_in.get()) as f64,
+            written: 0.0,
             busy: shard.cpu.working_time().as_secs_f64(),
             refused: 0,
             queue: Times::of(&shard.stage_queue),
@@ -81,6 +89,8 @@ impl Sample {
             produced: rate(self.produced, earlier.produced).round(),
             consumed: rate(self.consumed, earlier.consumed).round(),
             records: rate(self.records, earlier.records),
+            stored: rate(self.stored, earlier.stored).round(),
+            written: 0.0,
             busy: rate(self.busy, earlier.busy),
             refused: 0,
             queue: self.queue - earlier.queue,
@@ -96,6 +106,8 @@ impl Sample {
             sum.produced += more.produced;
             sum.consumed += more.consumed;
             sum.records += more.records;
+            sum.stored += more.stored;
+            sum.written += more.written;
             sum.busy += more.busy;
             sum.refused += more.refused;
             sum.queue += more.queue;
@@ -109,9 +121,15 @@ impl Sample {
     /// Joins samples that follow each other into one of a longer interval.
     pub(super) fn mean(samples: &[Sample]) -> Sample {
         let sum = Sample::sum(samples);
-        let [produced, consumed, records, busy] =
-            [sum.produced, sum.consumed, sum.records, sum.busy].map(|rate| rate / samples.len().max(1) as f64);
-        Sample { produced, consumed, records, busy, ..sum }
+        let rates = [sum.produced, sum.consumed, sum.records, sum.stored, sum.written, sum.busy];
+        let [produced, consumed, records, stored, written, busy] = rates.map(|rate| rate / samples.len().max(1) as f64);
+        Sample { produced, consumed, records, stored, written, busy, ..sum }
+    }
+
+    /// The bytes that the drives have written for a byte of batches.
+    pub(super) fn write_amplification(samples: &[Sample]) -> Option<f64> {
+        let Sample { stored, written, .. } = Sample::mean(samples);
+        (stored >= AMPLIFICATION_BYTES_PER_SECOND_MIN).then(|| written / stored)
     }
 }
 
@@ -120,6 +138,7 @@ pub(super) struct History {
     /// Of each shard, at that time.
     totals: Vec<Sample>,
     refused: u64,
+    written_bytes: u64,
     /// The last interval of each shard.
     pub(super) shards: Vec<Sample>,
     /// Of the whole broker, the newest first.
@@ -129,7 +148,14 @@ pub(super) struct History {
 impl History {
     pub(super) fn new(shards: usize, now: Instant) -> History {
         let empty = vec![Sample::default(); shards];
-        History { taken: now, totals: empty.clone(), refused: 0, shards: empty, samples: VecDeque::new() }
+        History {
+            taken: now,
+            totals: empty.clone(),
+            refused: 0,
+            written_bytes: 0,
+            shards: empty,
+            samples: VecDeque::new(),
+        }
     }
 
     pub(super) fn sample(&mut self, metrics: &Metrics, now: Instant) -> Sample {
@@ -140,8 +166,43 @@ impl History {
         }
         let refused = metrics.process.connections_refused.get() + metrics.process.accept_errors.get();
         let refused = refused - std::mem::replace(&mut self.refused, refused);
+        let written_bytes = metrics.directories.get().into_iter().flatten().map(|dir| dir.written.get()).sum();
+        let written = (written_bytes - std::mem::replace(&mut self.written_bytes, written_bytes)) as f64;
+        let sum = Sample::sum(&self.shards);
+        let stored = if written_bytes > 0 { sum.stored } else { 0.0 };
         self.samples.truncate(SAMPLES_MAX - 1);
-        self.samples.push_front(Sample { refused, ..Sample::sum(&self.shards) });
+        self.samples.push_front(Sample { refused, stored, written: (written / time.as_secs_f64()).round(), ..sum });
+        let amplification = Sample::write_amplification(self.samples.make_contiguous());
+        metrics.process.write_amplification.set((100.0 * amplification.unwrap_or_default()).round() as i64);
         self.samples[0]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use metrics::DirectoryMetrics;
+
+    use super::*;
+
+    #[test]
+    fn write_amplification_compares_the_drives_with_the_batches_of_leaders_and_followers() {
+        let (metrics, directory, start) = (Metrics::new(2), Arc::new(DirectoryMetrics::default()), Instant::now());
+        metrics.directories.get_or_init(|| vec![directory.clone()]);
+        let mut history = History::new(2, start);
+        let mut intervals = 0;
+        let mut percent_after = |produced, replicated, written| {
+            metrics.shards[0].produce_bytes.add(produced);
+            metrics.shards[1].replicated_in.add(replicated);
+            directory.written.add(written);
+            intervals += 1;
+            history.sample(&metrics, start + intervals * INTERVAL);
+            metrics.process.write_amplification.get()
+        };
+        assert_eq!(percent_after(1_000_000, 0, 0), 0, "there is no block device");
+        assert_eq!(percent_after(2_000, 0, 1_000_000), 0, "there are too few records");
+        assert_eq!(percent_after(998_000, 3_000_000, 3_000_000), 100);
+        assert_eq!(percent_after(0, 0, 2_000_000), 150);
     }
 }

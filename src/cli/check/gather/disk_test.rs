@@ -6,7 +6,8 @@
 //!
 //! For the rate, the test repeats eight parallel writes of 1 MiB and a flush, for 256 MiB or 2 seconds. Beside a
 //! running broker, its file takes at most 16 MiB. For the latency, it makes durable overwrites of 4 KiB for at most 1
-//! second. For the operations, 32 threads overwrite 4 KiB at a time, for 8,192 writes or half a second.
+//! second. For the operations, 32 threads overwrite 4 KiB at a time, for 8,192 writes or half a second. Nine
+//! more overwrites, which must not block, show whether io_uring needs a thread of the kernel for the journal's writes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -34,6 +35,9 @@ const SMALL_WRITES_MAX: u64 = CYCLE_BYTES / BLOCK_BYTES as u64;
 const WRITERS: u64 = 32;
 const WRITES_PER_WRITER: usize = 256;
 const OPERATIONS_TIME_MAX: Duration = Duration::from_millis(500);
+const UNBLOCKED_WRITES: usize = 9;
+/// Longer than a tick of the kernel's clock, so that each write changes the file's modification time.
+const UNBLOCKED_WRITE_INTERVAL: Duration = Duration::from_millis(11);
 
 /// Tests each file system once, one after the other.
 pub(super) fn run_all(directories: &mut [Directory], usage_max_percent: i32) {
@@ -75,6 +79,7 @@ fn measure(directory: &Path, cycles: u64, sync_writes: bool) -> io::Result<Speed
         small_writes_per_second,
         median: times[times.len() / 2],
         p99: times[times.len() * 99 / 100],
+        needs_worker: needs_worker(&file, &aligned[..BLOCK_BYTES]),
     })
 }
 
@@ -102,7 +107,7 @@ fn write_small(file: &File, block: &[u8], sync_writes: bool) -> io::Result<Vec<D
     for position in (0..SMALL_WRITES_MAX).map(|index| index * BLOCK_BYTES as u64) {
         let before = Instant::now();
         if sync_writes {
-            write_synchronously(file, block, position)?;
+            write_with_flags(file, block, position, libc::RWF_DSYNC)?;
         } else {
             file.write_all_at(block, position)?;
             file.sync_data()?;
@@ -135,10 +140,18 @@ fn count_operations(file: &File, block: &[u8]) -> io::Result<f64> {
     Ok(ends.iter().flatten().filter(|end| **end > begun + half).count() as f64 / half.as_secs_f64())
 }
 
-fn write_synchronously(file: &File, block: &[u8], position: u64) -> io::Result<()> {
+/// io_uring first tries each write as this does, and hands it to a thread if it would block.
+fn needs_worker(file: &File, block: &[u8]) -> bool {
+    let would_block = |_: &usize| {
+        std::thread::sleep(UNBLOCKED_WRITE_INTERVAL);
+        write_with_flags(file, block, 0, libc::RWF_NOWAIT).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    };
+    2 * (0..UNBLOCKED_WRITES).filter(would_block).count() > UNBLOCKED_WRITES
+}
+
+fn write_with_flags(file: &File, block: &[u8], position: u64, flags: libc::c_int) -> io::Result<()> {
     let piece = libc::iovec { iov_base: block.as_ptr().cast_mut().cast(), iov_len: block.len() };
     // SAFETY: `piece` describes `block`, which the call only reads.
-    let count =
-        unsafe { libc::pwritev2(file.as_raw_fd(), &raw const piece, 1, position.cast_signed(), libc::RWF_DSYNC) };
+    let count = unsafe { libc::pwritev2(file.as_raw_fd(), &raw const piece, 1, position.cast_signed(), flags) };
     if count < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -7,6 +7,7 @@
 //! | Free space, counted up to a disk limit that refuses producers | Less than 1 GiB or a tenth of the disk is free. | Less than 64 MiB is free. |
 //! | Drive, with its write cache and FUA support | The drive is rotational and was not measured. | |
 //! | Disk test | The rate is below 100 MB/s, the median flush is above 5 ms, the p99 is above 50 ms, or the drive takes fewer than 500 writes a second for each shard. | A write or flush fails. |
+//! | File times, on XFS | Small writes wait for a thread of the kernel, and the mount lacks `lazytime`. | |
 
 use std::path::Path;
 use std::time::Duration;
@@ -53,7 +54,29 @@ pub(super) fn judge(config: &Config, user: &User, directory: &Directory) -> Vec<
             .iter()
             .flat_map(|test| judge_disk_test(test, config.process.shards, directory.broker_pid.is_some())),
     );
+    if let (Ok(found), Some(DiskTest::Measured(speed))) = (&directory.file_system, &directory.disk_test)
+        && found.kind == "xfs"
+    {
+        findings.push(file_times(found, speed));
+    }
     findings
+}
+
+/// XFS logs each change of a file's modification time, which a write may not do without blocking.
+fn file_times(found: &FileSystem, speed: &Speed) -> Finding {
+    const COST: &str = "a thread of the kernel updates them for most small writes, which takes processor time";
+    match (speed.needs_worker, found.options.split(',').any(|option| option == "lazytime")) {
+        (false, _) => Finding::ok("file times", "small writes need no thread of the kernel"),
+        (true, true) => Finding::ok("file times", format!("{COST}; lazytime does not help with this kernel")),
+        (true, false) => {
+            let point = shell_word(Path::new(&found.mount_point));
+            Finding::warning(
+                "file times",
+                COST,
+                format!("add lazytime in /etc/fstab, and: mount -o remount,lazytime {point}"),
+            )
+        }
+    }
 }
 
 fn access(user: &User, directory: &Directory) -> Finding {

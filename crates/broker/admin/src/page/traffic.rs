@@ -31,6 +31,11 @@ pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
         title: "Throughput",
         note: html! {
             (units::count(now.records.round() as u64, "record")) " a second"
+            @if let Some(factor) = Sample::write_amplification(&samples) {
+                span title="Bytes that the drives have written for a byte that a replica has stored" {
+                    ", write amplification " (format!("{factor:.1}"))
+                }
+            }
             span .choice { @for (shows_hour, text) in [(false, "5 min"), (true, "1 h")] {
                 @let link = PageQuery { shows_hour, ..query.clone() }.link(query.page);
                 a href=(link) aria-current=[(shows_hour == query.shows_hour).then_some("true")] { (text) }

@@ -114,7 +114,7 @@ pub(super) fn describe_shard_usage(broker: &BrokerLoad) -> String {
 
 pub(super) fn describe_latencies(run: &ClientMeasurements, broker: &BrokerLoad) -> String {
     let mut text = format!(
-        "Broker {} wrote {:.1} MB/s. {}, a produce request took {} there, and a flush cycle {}.",
+        "The flush cycles of broker {} wrote {:.1} MB/s. {}, a produce request took {} there, and a flush cycle {}.",
         broker.id,
         broker.flushed_mb_per_s,
         if run.outcome == RunOutcome::MissedP99 { "At the p99" } else { "Typically" },
