@@ -93,7 +93,11 @@ fn acknowledged_records_survive_the_power_cut() {
     }
     let data_dir = data_dir(Path::new(&disk), ledger.copy);
     println!("{} reused segments", reused::imitate_next_batches(&data_dir));
-    let mut broker = Broker::start_with(Options::default().data_dir(data_dir));
+    // With 1 KiB, a busy log changes between the journal and its own file from one flush cycle to the next.
+    let acknowledged: i64 = ledger.partitions.iter().map(|known| known.acknowledged).sum();
+    let write_once_bytes = if acknowledged / 12 % 2 == 0 { 1024 } else { -1 };
+    let options = Options::with(&[format!("log.write.once.min.bytes={write_once_bytes}")]);
+    let mut broker = Broker::start_with(options.data_dir(data_dir));
     find(&broker, &mut ledger);
     println!("everything is there");
     if seconds > 0 {
