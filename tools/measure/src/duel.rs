@@ -194,15 +194,16 @@ fn work_since(sides: &mut [LoadedCluster], before: &[LoadTotals]) -> Result<Vec<
 /// that, because such a load never pauses.
 ///
 /// The wait lasts a little over twice the time until the latest new file, because a shard with half as many writes
-/// needs twice as long to create its journal.
+/// needs twice as long to create its journal. A side that has no file yet may still get one: if most batches are large,
+/// the first journal comes late.
 fn await_journals(sides: &mut [LoadedCluster]) -> Result<()> {
     let started = Instant::now();
-    let mut files = 0;
+    let mut files = Vec::new();
     let mut last_change = Duration::ZERO;
     while started.elapsed() < last_change.mul_f64(2.2).clamp(FIXED_RATE_SETTLE_MIN, FIXED_RATE_SETTLE_MAX) {
         sides.iter_mut().try_for_each(|side| side.turn(TURN))?;
-        let found: usize = sides.iter().map(|side| journal_files(&side.cluster)).sum();
-        if found != files {
+        let found = Vec::from_iter(sides.iter().map(|side| journal_files(&side.cluster)));
+        if found != files || found.contains(&0) {
             files = found;
             last_change = started.elapsed();
         }
