@@ -56,6 +56,8 @@ pub(super) struct Recovery<'a> {
     useless_snapshots: Vec<i64>,
     /// The files of aborted transactions cannot be trusted, so the whole log is read.
     rebuilds_aborts: bool,
+    /// The file of leader epochs cannot be parsed, so the whole log is read.
+    has_damaged_epochs: bool,
     /// Batches from this offset on are added to the producer table.
     producers_from: i64,
     /// The scanner of the last segment, at the log's end.
@@ -103,6 +105,7 @@ impl<'a> Recovery<'a> {
             now_ms,
             useless_snapshots: Vec::new(),
             rebuilds_aborts: false,
+            has_damaged_epochs: false,
             producers_from: 0,
             scanner: None,
             clean_end: None,
@@ -134,7 +137,7 @@ impl<'a> Recovery<'a> {
             }
         }
         self.epochs.truncate_from_end(self.end_offset + 1);
-        self.read_missing_epoch().await?;
+        self.read_missing_epochs().await?;
         self.rebuilds_aborts |= self.has_only_segment_files() && self.producers.transactions_start().is_some();
         // An interrupted truncation may have left a file with entries beyond the end. It must be kept up to date.
         let files = &self.found.abort_indexes;
@@ -148,21 +151,29 @@ impl<'a> Recovery<'a> {
         self.replace_useless_snapshots().await
     }
 
-    /// Scans the last records again if their leader epoch is not known, which a follower cannot do without. The saved
-    /// epochs lack it if the log was trimmed to its end, and a crash has undone that, or if their file is damaged.
-    async fn read_missing_epoch(&mut self) -> Result<(), OpenError> {
-        let end_offset = self.end_offset;
-        let is_missing = end_offset > self.known.log_start_offset && self.epochs.epoch_at(end_offset - 1).is_none();
-        let last_base =
-            self.found.segments.iter().map(|(base, _)| *base).rfind(|base| is_missing && *base < end_offset);
-        let Some(last_base) = last_base else { return Ok(()) };
+    /// Scans records again whose leader epochs are not known. Replicas need those to find where their logs diverge.
+    async fn read_missing_epochs(&mut self) -> Result<(), OpenError> {
+        let Some(scan_offset) = self.first_segment_to_scan_for_epochs() else { return Ok(()) };
         self.load_saved_state().await?;
         let without_records = std::mem::take(&mut self.epochs);
-        self.end_offset = self.end_offset.min(last_base);
+        self.end_offset = self.end_offset.min(scan_offset);
         self.scan_to_log_end().await?;
         without_records.entries().iter().for_each(|(epoch, start_offset)| self.epochs.assign(*epoch, *start_offset));
         self.epochs.truncate_from_end(self.end_offset + 1);
         Ok(())
+    }
+
+    /// Returns the first segment if the file of epochs is lost. A sound file may only lack the epochs of records that were
+    /// trimmed, until a crash undid that. Of those, a follower needs only the last record's.
+    fn first_segment_to_scan_for_epochs(&self) -> Option<i64> {
+        let mut bases = self.found.segments.iter().map(|(base, _)| *base).filter(|base| *base < self.end_offset);
+        let first_base = bases.clone().next().filter(|_| self.end_offset > self.known.log_start_offset)?;
+        let lacks = |offset| self.epochs.epoch_at(offset).is_none();
+        let is_file_missing = !self.found.has_epochs && lacks(first_base.max(self.known.log_start_offset));
+        match self.has_damaged_epochs || is_file_missing {
+            true => Some(first_base),
+            false => bases.next_back().filter(|_| lacks(self.end_offset - 1)),
+        }
     }
 
     /// Overwrites the bytes after the log's end with zeros, flushes the scanned segments, and reads the partial last

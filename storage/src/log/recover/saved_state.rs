@@ -118,14 +118,18 @@ impl Recovery<'_> {
     }
 
     /// The leader epochs from the log's own checkpoint, with the later changes from the epoch journal. A damaged
-    /// checkpoint is ignored: then the epochs come from the epoch journal and from the scanned batches.
+    /// checkpoint is ignored: then the epochs come from the epoch journal and from a scan of the whole log.
     async fn load_leader_epochs(&mut self) -> Result<EpochCache, OpenError> {
         let mut epochs = EpochCache::default();
         if self.found.has_epochs {
             let text = self.disk.read_small(&self.dir.join(EPOCHS_NAME)).await?;
             match EpochCache::from_text(&text) {
                 Ok(known) => epochs = known,
-                Err(error) => tracing::warn!("{}/{EPOCHS_NAME}: {error}", self.dir.display()),
+                Err(_) if self.has_damaged_epochs => {}
+                Err(error) => {
+                    tracing::warn!("{}/{EPOCHS_NAME}: {error}; reading the whole log instead", self.dir.display());
+                    self.has_damaged_epochs = true;
+                }
             }
             self.saved.epochs = Some(epochs.clone());
         }

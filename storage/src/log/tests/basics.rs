@@ -66,6 +66,28 @@ fn the_epoch_of_the_last_record_is_found_again_if_the_saved_epochs_lack_it() {
 }
 
 #[test]
+fn all_epochs_are_found_again_if_their_file_is_lost() {
+    let mut rig = Rig::new(1, config());
+    for _ in 0..4 {
+        (0..20).for_each(|_| _ = rig.append(&batch(1, 3_000, 1_000, 0)).expect("appended"));
+        rig.flush_all();
+        rig.new_epoch();
+    }
+    rig.append(&batch(1, 100, 1_000, 0)).expect("appended");
+    rig.flush_all();
+    rig.log().start_closing();
+    rig.maintain();
+    rig.checkpoint();
+    let expected = rig.log().epochs().clone();
+    assert_eq!(expected.entries().len(), 5);
+    // The epoch journal has shrunk to the latest change.
+    rig.known.epoch_changes.drain(..rig.known.epoch_changes.len() - 1);
+    rig.sim.set_file_bytes(&rig.path("leader-epoch-checkpoint"), b"damaged");
+    rig.kill(1);
+    assert_eq!(rig.log().epochs(), &expected);
+}
+
+#[test]
 fn an_old_truncation_in_the_journal_does_not_remove_the_epoch_of_a_later_log_start() {
     for (log_start_offset, has_next_epoch) in [(2, false), (2, true), (3, false), (3, true)] {
         let mut rig = Rig::new(1, LogConfig::default());
