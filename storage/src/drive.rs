@@ -23,7 +23,7 @@ use std::cell::Cell;
 use std::fmt;
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -34,6 +34,7 @@ use admission::Admission;
 use budget::Producers;
 use interval::CycleInterval;
 use queue::ClaimId;
+use work::PIECE_BYTES;
 pub use work::Work;
 
 /// Every read or write counts as at least this many bytes, because drives limit operations as well as bytes per second.
@@ -52,6 +53,8 @@ pub struct Drive {
     flush_cycle_interval_ns: AtomicU64,
     /// While flush cycles are spaced out: the time at which every shard may begin its next flush cycle.
     next_cycle_at_ns: AtomicU64,
+    /// What the flush cycles of all shards have written.
+    cycle_bytes: AtomicUsize,
 }
 
 struct State {
@@ -81,6 +84,7 @@ impl Drive {
             ignore_fast_cycles_until_ns: AtomicU64::new(0),
             flush_cycle_interval_ns: AtomicU64::new(0),
             next_cycle_at_ns: AtomicU64::new(0),
+            cycle_bytes: AtomicUsize::new(0),
         })
     }
 
@@ -117,6 +121,28 @@ struct HandleState {
     new_claims: Cell<usize>,
     /// The number of unfinished claims that were made before the last [`DriveHandle::count_delayed_claims`].
     delayed_claims: Cell<usize>,
+    /// The shard adds to [`Drive::cycle_bytes`] only in large steps, because all shards share that cache line.
+    unreported_cycle_bytes: Cell<usize>,
+    /// [`Drive::cycle_bytes`] after the scrubber's previous step.
+    scrubbed_at_cycle_bytes: Cell<usize>,
+}
+
+impl HandleState {
+    /// The producers' part of the time for which the scrubber's latest read was queued. The rest is due to the other
+    /// shards' scrubbers, which have each read about one piece since this shard's previous step.
+    fn scrub_time_behind_producers(&self) -> Duration {
+        let total = self.drive.cycle_bytes.load(Relaxed);
+        let written = (total - self.scrubbed_at_cycle_bytes.replace(total)) as f64;
+        let read = (self.drive.shards as usize * PIECE_BYTES) as f64;
+        self.drive.lock().admission.budget().queued(Work::Scrub).mul_f64(written / (written + read))
+    }
+
+    fn count_cycle_bytes(&self, bytes: usize) {
+        self.unreported_cycle_bytes.update(|sum| sum + bytes.max(OPERATION_BYTES));
+        if self.unreported_cycle_bytes.get() >= PIECE_BYTES {
+            self.drive.cycle_bytes.fetch_add(self.unreported_cycle_bytes.take(), Relaxed);
+        }
+    }
 }
 
 impl fmt::Debug for DriveHandle {
@@ -134,6 +160,8 @@ impl DriveHandle {
             delay_checks: 0.into(),
             new_claims: 0.into(),
             delayed_claims: 0.into(),
+            unreported_cycle_bytes: 0.into(),
+            scrubbed_at_cycle_bytes: 0.into(),
         })))
     }
 
@@ -158,11 +186,9 @@ impl DriveHandle {
 
     /// The pause that gives a class no more than its share, after a step that has taken this long.
     pub fn pause_after(&self, work: Work, step: Duration) -> Duration {
-        let Some(HandleState { drive, .. }) = self.0.as_deref() else { return Duration::ZERO };
-        let state = drive.lock();
-        let has_producers = state.producers() != Producers::Absent;
-        let queued = if has_producers { state.admission.budget().queued(work) } else { Duration::ZERO };
-        work.pause_after(step, queued, drive.shards)
+        let Some(access) = &self.0 else { return Duration::ZERO };
+        let queued = if work == Work::Scrub { access.scrub_time_behind_producers() } else { Duration::ZERO };
+        work.pause_after(step, queued, access.drive.shards)
     }
 
     /// Call this when a flush cycle begins. Returns the earliest time for the shard's next cycle, or `None` if the
@@ -179,7 +205,8 @@ impl DriveHandle {
     /// Reports that a flush cycle has written `bytes` in `write_time`. That time excludes the device flush after the
     /// writes, because one device flush serves several shards.
     pub fn on_cycle_written(&self, now: Monotonic, write_time: Duration, bytes: usize) {
-        let Some(HandleState { drive, .. }) = self.0.as_deref() else { return };
+        let Some(access @ HandleState { drive, .. }) = self.0.as_deref() else { return };
+        access.count_cycle_bytes(bytes);
         let is_fast = write_time < interval::LATE_AFTER_MIN;
         if is_fast && now.0 < drive.ignore_fast_cycles_until_ns.load(Relaxed) {
             return;

@@ -59,7 +59,7 @@ impl Work {
 
     /// The pause after a step that has taken this long. Classes whose steps mostly compute get a part of the processor:
     /// compaction half, and uploads a third. Scrubbing can wait, so it leaves a drive to the producers that need it: it
-    /// pauses for a multiple of the time that its last read spent in the drive's queue, on each of `shards`.
+    /// pauses for a multiple of the time that its last read was queued behind producers, on each of `shards`.
     pub(super) fn pause_after(self, step: Duration, queued: Duration, shards: u32) -> Duration {
         match self {
             Work::Compaction => step.min(PAUSE_MAX),

@@ -9,7 +9,7 @@ use model::Monotonic;
 
 /// Local drives with power-loss protection commit faster than this. Network volumes do not, and they also limit the
 /// operations, of which the journal needs fewer.
-const CHEAP_TIME_MAX: Duration = Duration::from_micros(500);
+const CHEAP_TIME_MAX: Duration = Duration::from_micros(250);
 /// Such a drive takes at least 1 GB/s.
 const BYTE_TIME: Duration = Duration::from_nanos(1);
 /// Commits count as expensive once none has been fast for this long.

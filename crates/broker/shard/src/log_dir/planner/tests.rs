@@ -49,7 +49,7 @@ fn cheap_commits_lower_the_size_of_small_writes_and_the_operator_has_the_last_wo
         planner.commits.on_flushed(NOW, 4096, Duration::from_micros(50), Duration::from_micros(commit_us));
         [8, 16, 24, 100, 200].into_iter().find(|kib| routes(&mut planner, &[*kib], true) == "1 File")
     };
-    assert_eq!([lone(None, 50), lone(None, 5_000)], [Some(24), Some(200)]);
+    assert_eq!([lone(None, 50), lone(None, 300), lone(None, 5_000)], [Some(24), Some(200), Some(200)]);
     assert_eq!([lone(Some(12), 50), lone(Some(12), 5_000), lone(Some(1_000), 50)], [Some(16), Some(16), Some(200)]);
 }
 

@@ -125,6 +125,12 @@ fn the_scrubber_leaves_a_full_drive_to_producers_but_does_not_mind_a_slow_one() 
     let share = settled(&machine, WITHOUT_QUEUE).rate(Work::Scrub) / rate_alone(WITHOUT_QUEUE, 1, PAGE_BYTES);
     assert!(share > 0.95, "{share}");
 
+    let machine = Machine::new(NARROW, 4);
+    machine.add_producers_with(1, Duration::from_millis(250));
+    (0..4).for_each(|_| machine.add_scrubber());
+    let share = settled(&machine, NARROW).rate(Work::Scrub) / NARROW.bytes_per_second;
+    assert!(share > 0.8, "beside a trickle: {share}");
+
     let machine = Machine::new(NARROW, 1);
     machine.add_scrubber();
     assert!(settled(&machine, NARROW).rate(Work::Scrub) > 0.95 * NARROW.bytes_per_second);
