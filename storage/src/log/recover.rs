@@ -56,8 +56,8 @@ pub(super) struct Recovery<'a> {
     useless_snapshots: Vec<i64>,
     /// The files of aborted transactions cannot be trusted, so the whole log is read.
     rebuilds_aborts: bool,
-    /// The file of leader epochs cannot be parsed, so the whole log is read.
-    has_damaged_epochs: bool,
+    /// The file of leader epochs is damaged or lost, so the whole log is read.
+    rebuilds_epochs: bool,
     /// Batches from this offset on are added to the producer table.
     producers_from: i64,
     /// The scanner of the last segment, at the log's end.
@@ -105,7 +105,7 @@ impl<'a> Recovery<'a> {
             now_ms,
             useless_snapshots: Vec::new(),
             rebuilds_aborts: false,
-            has_damaged_epochs: false,
+            rebuilds_epochs: false,
             producers_from: 0,
             scanner: None,
             clean_end: None,
@@ -147,13 +147,23 @@ impl<'a> Recovery<'a> {
         self.saved.snapshots = std::mem::take(&mut self.found.snapshots);
         self.saved.bytes_since = self.report.scanned_bytes;
         self.finish().await?;
-        self.trim_epoch_checkpoint().await?;
+        self.correct_epoch_checkpoint().await?;
         self.replace_useless_snapshots().await
     }
 
     /// Scans records again whose leader epochs are not known. Replicas need those to find where their logs diverge.
+    ///
+    /// If the file of epochs is lost, the whole log is read. A sound file may only lack the epochs of records that were
+    /// trimmed, until a crash undid that. Of those, a follower needs only the last record's.
     async fn read_missing_epochs(&mut self) -> Result<(), OpenError> {
-        let Some(scan_offset) = self.first_segment_to_scan_for_epochs() else { return Ok(()) };
+        let (start_offset, end_offset) = (self.known.log_start_offset, self.end_offset);
+        let bases = || self.found.segments.iter().map(|(base, _)| *base).filter(|base| *base < end_offset);
+        let Some(first_base) = bases().next().filter(|_| end_offset > start_offset) else { return Ok(()) };
+        let lacks = |offset| self.epochs.epoch_at(offset).is_none();
+        let is_file_empty = self.saved.epochs.as_ref().is_none_or(|saved| saved.entries().is_empty());
+        self.rebuilds_epochs |= is_file_empty && lacks(first_base.max(start_offset));
+        let last_base = bases().next_back().filter(|_| lacks(end_offset - 1));
+        let Some(scan_offset) = self.rebuilds_epochs.then_some(first_base).or(last_base) else { return Ok(()) };
         self.load_saved_state().await?;
         let without_records = std::mem::take(&mut self.epochs);
         self.end_offset = self.end_offset.min(scan_offset);
@@ -161,19 +171,6 @@ impl<'a> Recovery<'a> {
         without_records.entries().iter().for_each(|(epoch, start_offset)| self.epochs.assign(*epoch, *start_offset));
         self.epochs.truncate_from_end(self.end_offset + 1);
         Ok(())
-    }
-
-    /// Returns the first segment if the file of epochs is lost. A sound file may only lack the epochs of records that were
-    /// trimmed, until a crash undid that. Of those, a follower needs only the last record's.
-    fn first_segment_to_scan_for_epochs(&self) -> Option<i64> {
-        let mut bases = self.found.segments.iter().map(|(base, _)| *base).filter(|base| *base < self.end_offset);
-        let first_base = bases.clone().next().filter(|_| self.end_offset > self.known.log_start_offset)?;
-        let lacks = |offset| self.epochs.epoch_at(offset).is_none();
-        let is_file_missing = !self.found.has_epochs && lacks(first_base.max(self.known.log_start_offset));
-        match self.has_damaged_epochs || is_file_missing {
-            true => Some(first_base),
-            false => bases.next_back().filter(|_| lacks(self.end_offset - 1)),
-        }
     }
 
     /// Overwrites the bytes after the log's end with zeros, flushes the scanned segments, and reads the partial last

@@ -146,7 +146,9 @@ impl Scanner {
                 header.leader_epoch, self.expected
             ));
         }
-        if header.leader_epoch.0 < 0 || known.is_none() && self.epoch.is_some_and(|epoch| header.leader_epoch < epoch) {
+        // A repair that does not know the epoch of lost offsets gives their gap the lowest one.
+        let has_fallen = !header.is_gap() && self.epoch.is_some_and(|epoch| header.leader_epoch < epoch);
+        if header.leader_epoch.0 < 0 || known.is_none() && has_fallen {
             return Some(format!("leader epoch {:?} after {:?}", header.leader_epoch, self.epoch));
         }
         if let Some(newest) = self.newest_epoch.filter(|newest| header.leader_epoch > *newest) {

@@ -125,10 +125,10 @@ impl Recovery<'_> {
             let text = self.disk.read_small(&self.dir.join(EPOCHS_NAME)).await?;
             match EpochCache::from_text(&text) {
                 Ok(known) => epochs = known,
-                Err(_) if self.has_damaged_epochs => {}
+                Err(_) if self.rebuilds_epochs => {}
                 Err(error) => {
                     tracing::warn!("{}/{EPOCHS_NAME}: {error}; reading the whole log instead", self.dir.display());
-                    self.has_damaged_epochs = true;
+                    self.rebuilds_epochs = true;
                 }
             }
             self.saved.epochs = Some(epochs.clone());
@@ -137,10 +137,10 @@ impl Recovery<'_> {
     }
 
     /// Removes epochs that begin beyond the log's end from the log's checkpoint: they would become wrong entries once
-    /// the log has grown beyond their start.
-    pub(super) async fn trim_epoch_checkpoint(&mut self) -> Result<(), OpenError> {
+    /// the log has grown beyond their start. Also replaces a lost checkpoint, or each start would read the whole log.
+    pub(super) async fn correct_epoch_checkpoint(&mut self) -> Result<(), OpenError> {
         let known = self.saved.epochs.as_ref().map(EpochCache::entries).unwrap_or_default();
-        if known.last().is_some_and(|(_, start_offset)| *start_offset > self.end_offset) {
+        if self.rebuilds_epochs || known.last().is_some_and(|(_, start_offset)| *start_offset > self.end_offset) {
             let text = (EPOCHS_NAME.to_owned(), self.epochs.to_text().into_bytes());
             small::replace(self.disk, self.dir, vec![text]).await.map_err(StepError::into_disk_error)?;
             self.saved.epochs = Some(self.epochs.clone());

@@ -218,8 +218,10 @@ impl Filler<'_> {
         let mut start = offsets.start;
         while start < offsets.end {
             // The first known epoch also stands for the deleted offsets before it.
-            let after = epochs.partition_point(|(_, from)| *from <= start).max(1);
-            let epoch = epochs.get(after - 1).map_or(LeaderEpoch(0), |(epoch, _)| *epoch);
+            let is_deleted = start < self.files.log_start_offset;
+            let after = epochs.partition_point(|(_, from)| *from <= start).max(usize::from(is_deleted));
+            let epoch =
+                after.checked_sub(1).and_then(|index| epochs.get(index)).map_or(LeaderEpoch(0), |(epoch, _)| *epoch);
             let end = epochs.get(after).map_or(offsets.end, |(_, from)| offsets.end.min(*from));
             BatchHeader::gap(start..end, epoch).write(&[], out);
             start = end;

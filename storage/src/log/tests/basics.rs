@@ -82,9 +82,13 @@ fn all_epochs_are_found_again_if_their_file_is_lost() {
     assert_eq!(expected.entries().len(), 5);
     // The epoch journal has shrunk to the latest change.
     rig.known.epoch_changes.drain(..rig.known.epoch_changes.len() - 1);
-    rig.sim.set_file_bytes(&rig.path("leader-epoch-checkpoint"), b"damaged");
-    rig.kill(1);
-    assert_eq!(rig.log().epochs(), &expected);
+    for text in ["damaged", ""] {
+        let path = rig.path("leader-epoch-checkpoint");
+        rig.sim.set_file_bytes(&path, text.as_bytes());
+        rig.kill(1);
+        assert_eq!(rig.log().epochs(), &expected, "{text:?}");
+        assert_eq!(rig.sim.file_bytes(&path), Some(expected.to_text().into_bytes()), "the file is replaced");
+    }
 }
 
 #[test]
