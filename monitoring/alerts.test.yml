@@ -168,6 +168,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="ChronikDiskFailed", cluster="bad"}', value: 1}
 
+  - name: a link delays writes; a short delay is no trouble
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'chronik_link_delays_writes{cluster="bad", instance="1", peer="3"}', values: 1x10}
+      - {series: 'chronik_link_delays_writes{cluster="good", instance="1", peer="3"}', values: 1x3 0x6}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ChronikSlowLink", cluster="bad"}', value: 1}
+
   - name: a disk stalls
     interval: 1m
     input_series:

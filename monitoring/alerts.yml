@@ -288,6 +288,15 @@ groups:
           troubles: shard-saturated
           runbook: docs/operate/troubleshooting.md#chronikshardsaturated
 
+      - alert: ChronikSlowLink
+        expr: chronik_link_delays_writes == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The link from {{ $labels.instance }} to broker {{ $labels.peer }} delays writes"
+          troubles: network-slow
+          runbook: docs/operate/troubleshooting.md#chronikslowlink
+
       - alert: ChronikSlowFlushes
         expr: histogram_quantile(0.99, rate(chronik_flush_turn_ms_bucket[5m])) / 1000 > 0.25
         for: 10m
@@ -468,6 +477,7 @@ groups:
         expr: |
           sum by (cluster, kind, severity) (chronik_troubles{
             kind!~"no-controller|broker-down|broker-silent|broker-catching-up|mixed-builds",
+            kind!~"broker-held|broker-demoted|network-slow",
             kind!~"no-leader|under-min-isr|under-replicated|min-isr-high|replicas-stuck|site-behind",
             kind!~"lost-offsets|logs-damaged|logs-failed",
             kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",

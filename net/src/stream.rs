@@ -271,9 +271,8 @@ impl WriteHalf {
         }
     }
 
-    /// The round-trip time to the peer, as the kernel has measured it; zero if it is not known.
-    pub fn round_trip(&self) -> Duration {
-        self.transport().round_trip()
+    pub fn tcp_figures(&self) -> TcpFigures {
+        self.transport().tcp_figures()
     }
 
     /// Shuts down both directions now (FIN), whatever the read half is doing: a pending read returns 0.
@@ -283,6 +282,14 @@ impl WriteHalf {
             WriteSide::Tls(half) => half.shutdown(),
         }
     }
+}
+
+/// What the kernel has measured on a connection. A figure is zero if it is not known. The counts wrap around.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TcpFigures {
+    pub round_trip: Duration,
+    pub sent_segments: u32,
+    pub retransmitted_segments: u32,
 }
 
 #[cfg(test)]

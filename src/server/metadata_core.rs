@@ -142,8 +142,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
     // Other members may have shown only by now that the directory is a copy.
     let me = BrokerRegistration { is_copy: node.status().is_copy, ..me };
-    let session =
-        Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup.disk_status.clone()).await?;
+    let session = Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup).await?;
     node.on_registered().await;
     assert!(control.set((forwarding.clone(), directories.clone())).is_ok(), "the core starts once");
     let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;

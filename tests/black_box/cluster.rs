@@ -25,6 +25,7 @@ mod scale;
 mod shards;
 mod share_campaign;
 mod shippers;
+mod sick;
 mod sites;
 mod slow_follower;
 mod snapshots;

@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
@@ -139,10 +138,10 @@ impl PlainWrite {
         }
     }
 
-    pub(super) fn round_trip(&self) -> Duration {
+    pub(super) fn tcp_figures(&self) -> super::TcpFigures {
         match self {
-            PlainWrite::Ring(half) => half.round_trip(),
-            PlainWrite::Sim(_) => Duration::ZERO,
+            PlainWrite::Ring(half) => half.tcp_figures(),
+            PlainWrite::Sim(_) => super::TcpFigures::default(),
         }
     }
 

@@ -96,6 +96,12 @@ impl SimNet {
         lock(&self.0).cut(from, to);
     }
 
+    /// Lets only packets of up to 1,500 bytes pass from `from` to `to`, as a switch without jumbo frames does. A connection
+    /// hangs at its first larger packet.
+    pub fn drop_large(&self, from: IpAddr, to: IpAddr) {
+        lock(&self.0).narrow.insert((from, to));
+    }
+
     /// From now on packets from `from` to `to` take longer, by up to `most_ns`; they still arrive in order.
     pub fn delay(&self, from: IpAddr, to: IpAddr, most_ns: u64) {
         lock(&self.0).delays.insert((from, to), most_ns);
@@ -115,6 +121,11 @@ impl SimNet {
     /// for it.
     pub fn lose(&self, from: IpAddr, to: IpAddr, one_in: u32) {
         lock(&self.0).losses.insert((from, to), one_in);
+    }
+
+    /// Changes [`SimNetOptions::refused_one_in`], and returns its former value.
+    pub fn set_refused_one_in(&self, one_in: u32) -> u32 {
+        std::mem::replace(&mut lock(&self.0).options.refused_one_in, one_in)
     }
 
     /// Ends cuts, delays and losses in one direction. Packets that were held back arrive late.

@@ -17,6 +17,8 @@ use bytes::BytesMut;
 use smallvec::SmallVec;
 use socket2::{Domain, Protocol, Socket, TcpKeepalive, Type};
 
+use super::TcpFigures;
+
 /// Maximum number of slices per system call.
 const SLICES_MAX: usize = libc::UIO_MAXIOV as usize;
 
@@ -59,6 +61,8 @@ pub(super) struct RingWriteHalf {
 pub(super) fn listen(address: SocketAddr, backlog: i32) -> io::Result<RingListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.cloexec(), Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
+    // Accepted sockets inherit this. The machine's keepalive times then end connections that a NAT has forgotten.
+    socket.set_keepalive(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
@@ -307,14 +311,19 @@ impl RingWriteHalf {
         }
     }
 
-    pub(super) fn round_trip(&self) -> Duration {
+    pub(super) fn tcp_figures(&self) -> TcpFigures {
         // SAFETY: the struct consists of integers.
         let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
         let mut bytes = size_of_val(&info) as libc::socklen_t;
         let (fd, into) = (self.connection.fd(), (&raw mut info).cast());
-        // SAFETY: the kernel writes at most `bytes` into `info`. If the call fails, the time stays zero.
+        // SAFETY: the kernel writes at most `bytes` into `info`. If the call fails, the figures stay zero.
         unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, into, &raw mut bytes) };
-        Duration::from_micros(info.tcpi_rtt.into())
+        TcpFigures {
+            round_trip: Duration::from_micros(info.tcpi_rtt.into()),
+            sent_segments: info.tcpi_data_segs_out,
+            // The peer had these segments already, so they were late and not lost.
+            retransmitted_segments: info.tcpi_total_retrans.wrapping_sub(info.tcpi_dsack_dups),
+        }
     }
 
     pub(super) fn shutdown(&self) {

@@ -21,11 +21,13 @@ use metadata::request::{
     ControllerCall, DeclareDefaults, DeclareSettings, HandOver, Heartbeat, RegisterBroker, ReleaseReplica,
     ReportMissingLogs, SubmitError,
 };
+use metrics::Metrics;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, level};
 use runtime::Rt;
 use runtime::local::Pulse;
 
 use super::BlockedShards;
+use crate::server::Setup;
 
 pub struct Session {
     rt: Rt,
@@ -40,6 +42,7 @@ pub struct Session {
     replied: Pulse,
     stopping: Pulse,
     disk_status: Arc<DiskStatus>,
+    metrics: Arc<Metrics>,
 }
 
 impl Session {
@@ -50,7 +53,7 @@ impl Session {
         control: Rc<Control>,
         registration: BrokerRegistration,
         interval: Duration,
-        disk_status: Arc<DiskStatus>,
+        setup: &Setup,
     ) -> Result<Rc<Session>, String> {
         let broker = registration.broker;
         let epoch = register(rt, &control, registration).await?;
@@ -67,7 +70,8 @@ impl Session {
             last_reply: Cell::new(None),
             replied: Pulse::default(),
             stopping: Pulse::default(),
-            disk_status,
+            disk_status: setup.disk_status.clone(),
+            metrics: setup.metrics.clone(),
         }))
     }
 
@@ -195,7 +199,15 @@ impl Session {
 
     fn heartbeat(&self) -> Heartbeat {
         let wants_to_leave = self.wants_to_leave.get();
-        Heartbeat { broker: self.broker, epoch: self.epoch, wants_to_leave, applied: self.node.acted_on() }
+        let stalled = self.metrics.link_totals().into_iter().filter(|(_, link)| link.is_stalled);
+        let stalled_followers = stalled.map(|(follower, _)| follower).collect();
+        Heartbeat {
+            broker: self.broker,
+            epoch: self.epoch,
+            wants_to_leave,
+            applied: self.node.acted_on(),
+            stalled_followers,
+        }
     }
 
     /// Sends a request, and waits for its reply for at most two intervals.

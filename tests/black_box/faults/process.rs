@@ -187,6 +187,14 @@ const STILL: &[&str] = &[
     "chronik_offline_partitions",
     "chronik_brokers",
     "chronik_brokers_live",
+    "chronik_broker_failures",
+    "chronik_link_round_trip_seconds",
+    "chronik_link_delays_writes",
+    "chronik_link_waits_total",
+    "chronik_link_wait_seconds_total",
+    "chronik_link_sent_segments_total",
+    "chronik_link_retransmitted_segments_total",
+    "chronik_link_stalled",
 ];
 
 #[test]

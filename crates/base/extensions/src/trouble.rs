@@ -69,6 +69,17 @@ kinds! {
     BrokerCatchingUp = "broker-catching-up", Notice, ADVISES,
         "A broker is not ready yet.",
         "Wait while `BEHIND` falls in `chronik broker list`. Otherwise look for a throttle, and read its log.";
+    BrokerHeld = "broker-held", Notice, ADVISES,
+        "A broker has failed lately, and must wait for its leaderships.",
+        "Its log and `dmesg` on its machine may say why it failed. `chronik partition elect --all` gives it its \
+         leaderships at once; see docs/operate/brokers.md#a-sick-broker.";
+    BrokerDemoted = "broker-demoted", Notice, ADVISES,
+        "An operator has taken a broker's leaderships away.",
+        "It leads only where no other broker can, until you run `chronik broker promote` with its id.";
+    NetworkSlow = "network-slow", Warning, ADVISES,
+        "A link between brokers is slow, loses packets or has stalled.",
+        "Check the cable, the switch port and the MTU of the broker that is named first, unless its disk is in trouble. \
+         Writes with acks=-1 wait for it until it is mended or stopped; see docs/operate/brokers.md#a-sick-broker.";
     MixedBuilds = "mixed-builds", Notice, ADVISES,
         "The brokers run different builds.",
         "Finish the upgrade.";
@@ -112,8 +123,8 @@ kinds! {
          see docs/operate/recovery.md#unclean-elections.";
     UnderMinIsr = "under-min-isr", Critical, FAILS,
         "Partitions have too few in-sync replicas.",
-        "They refuse writes with acks=-1 until enough brokers are back and have caught up. A lower \
-         `min.insync.replicas` lets producers go on with fewer copies.";
+        "They refuse writes with acks=-1 until enough brokers are back and have caught up. If those brokers run, check \
+         the leader's network. If they are lost, a lower `min.insync.replicas` lets producers go on with fewer copies.";
     UnderReplicated = "under-replicated", Warning, FAILS,
         "A replica is not in sync.",
         "Clients notice nothing. Do not stop another broker until it has caught up. If its broker runs, check the \

@@ -67,6 +67,12 @@ pub struct InjectedFaults {
     pub promote_in_name_only: bool,
     /// A follower that was found slow stays out of the ISR, however fast it becomes.
     pub keep_slow_replica_out: bool,
+    /// A leader that cannot reach its followers keeps leading.
+    pub keep_cut_off_leader: bool,
+    /// A broker gets its leaderships back at once, however often it has failed.
+    pub forget_failures: bool,
+    /// A controller counts the time in which it heard nobody against the other brokers.
+    pub count_deafness: bool,
     /// A leader leaves slow followers out of the ISR, although the operator has not asked for that.
     pub drop_slow_followers: bool,
     /// The balancer takes a broker that it has drained for one that lacks its share.

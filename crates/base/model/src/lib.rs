@@ -15,6 +15,7 @@ pub mod level;
 pub mod log;
 pub mod replication;
 pub mod share;
+pub mod standing;
 mod time;
 pub mod transaction;
 

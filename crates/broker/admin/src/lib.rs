@@ -308,8 +308,10 @@ async fn metrics(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
         (*kind, severity.name(), troubles.iter().filter(|trouble| trouble.kind == *kind).count())
     });
     let groups = lag::show::figures(&lock(&shared.reporter).watch);
+    let links = lock(&shared.reporter).links.verdicts();
     let mut renderer = lock(&shared.renderer);
     renderer.groups = groups;
+    renderer.links = links;
     renderer.troubles = counts.collect();
     let text = renderer.render();
     let bytes = u32::try_from(text.len()).unwrap_or(u32::MAX);

@@ -38,7 +38,7 @@ pub(crate) async fn answer_load_requests(shared: Arc<Shared>) {
         let answer = Answer {
             broker: shared.config.process.node_id.0,
             counters: counters.then(|| counters::read_all(&shared, &process_id)),
-            busiest: busiest.and_then(|selection| lock(&shared.reporter).load_window.busiest(selection, now())),
+            busiest: busiest.and_then(|selection| lock(&shared.reporter).busiest(selection)),
         };
         reply(serde_json::to_vec(&answer).expect("plain data can be written").into());
         tokio::task::yield_now().await;

@@ -8,6 +8,7 @@ pub(super) mod broker;
 mod copies;
 pub(super) mod group;
 mod groups;
+pub(super) mod links;
 mod queues;
 pub(super) mod rates;
 mod tiers;
@@ -158,6 +159,7 @@ pub(super) struct Reporter {
     deletions: BTreeMap<String, (u64, Instant)>,
     pub(super) watch: Watch,
     pub(super) load_window: LoadWindow,
+    pub(super) links: links::LinkWatch,
 }
 
 impl Reporter {
@@ -174,6 +176,7 @@ impl Reporter {
             rates,
             deletions: BTreeMap::new(),
             watch,
+            links: links::LinkWatch::default(),
         }
     }
 
@@ -223,7 +226,7 @@ impl Reporter {
             disks: disks.collect(),
             history: self.history.samples.iter().copied().collect(),
             produce_times: self.load_window.produce_latencies(now()),
-            busiest: question.busiest.and_then(|selection| self.load_window.busiest(selection, now())),
+            busiest: question.busiest.and_then(|selection| self.busiest(selection)),
             topics,
             replicas: replicas(question, lists),
             groups,
@@ -234,7 +237,18 @@ impl Reporter {
         };
         report.troubles = troubles::find(self.me, &report, &self.load_window, metrics, lists);
         report.troubles.extend(lag::show::group_troubles(self.me.0, &self.watch));
+        report.troubles.extend(self.link_troubles());
         report
+    }
+
+    pub(super) fn link_troubles(&self) -> Vec<Trouble> {
+        self.links.troubles(self.me)
+    }
+
+    pub(super) fn busiest(&self, selection: Selection) -> Option<Busiest> {
+        let mut busiest = self.load_window.busiest(selection, now())?;
+        busiest.troubles.extend(self.link_troubles());
+        Some(busiest)
     }
 
     fn topics(&self, question: &Question, lists: &Lists) -> BTreeMap<String, Topic> {

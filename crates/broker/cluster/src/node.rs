@@ -392,6 +392,7 @@ impl Node {
                 report::report_no_controller(time, &machine.awaited_voters(), &machine.observers_ahead());
             }
             self.machine.borrow_mut().on_tick(self.rt.now());
+            self.stats.on_standings(self.machine.borrow().standings(self.rt.now()));
             self.work.beat();
         }
     }

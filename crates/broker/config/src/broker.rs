@@ -52,6 +52,8 @@ settings! {
         /// With `on`, the balancer moves replicas and leaders. With `advise`, it only plans moves. With `off`, it
         /// plans none. Drains and `replica.placement` apply in every mode. A new cluster begins with `on`.
         balance_mode: Option<String> = "balance.mode", Kind::OneOf(Mode::NAMES), None;
+        /// Moves the broker's leaderships to other in-sync replicas. `chronik broker demote` sets it.
+        broker_demoted: bool = "broker.demoted", Kind::Bool, Some("false");
         /// Moves all replicas off the broker. `chronik broker remove` sets it.
         broker_draining: bool = "broker.draining", Kind::Bool, Some("false");
         /// The time between two heartbeats to the controller, in milliseconds. Kafka's default is 2000.

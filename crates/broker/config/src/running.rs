@@ -23,6 +23,7 @@ const CHANGEABLE: &[&str] = &[
     "balance.absence.ms",
     "balance.copies.per.broker",
     "balance.mode",
+    "broker.demoted",
     "broker.draining",
     "compression.gzip.level",
     "compression.type",

@@ -1,15 +1,14 @@
-//! Gauges for each follower of one partition, with the label `follower_id`, and the lag of each follower of a shard.
+//! Gauges for each follower of one partition, with the label `follower_id`.
 //!
 //! *Which core*: the partition's shard writes, the admin thread reads.
 //! *Why* slots and not a map: slots need no lock, and a partition has few followers.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use model::Monotonic;
 use runtime::Rt;
 
-use super::instrument::{Instrument, LatencyMs, Reading, Type};
+use super::instrument::{Instrument, Reading, Type};
 
 /// Maximum number of followers per partition that have metrics. This is enough for three replicas in each of two sites.
 pub(super) const FOLLOWERS_MAX: usize = 5;
@@ -49,34 +48,6 @@ impl Slots {
         Reading::Labelled(
             values.map(|(owner, value)| (format!("follower_id=\"{owner}\""), to_reported(value))).collect(),
         )
-    }
-}
-
-/// The most followers for which a shard keeps a histogram of lag. Further brokers get none.
-const LAG_HISTOGRAMS_MAX: usize = 256;
-
-/// A histogram of times for each broker that has followed a shard.
-pub struct LatencyByBroker([OnceLock<Box<(i32, LatencyMs)>>; LAG_HISTOGRAMS_MAX]);
-
-impl Default for LatencyByBroker {
-    fn default() -> LatencyByBroker {
-        LatencyByBroker([const { OnceLock::new() }; LAG_HISTOGRAMS_MAX])
-    }
-}
-
-impl LatencyByBroker {
-    /// Returns the histogram of `broker`, and creates it if necessary; `None` if all slots are taken. Only the shard's
-    /// thread may call this. The search begins at the slot of the broker's id, so it usually ends there.
-    pub(crate) fn get_or_create(&self, broker: i32) -> Option<&LatencyMs> {
-        (0..LAG_HISTOGRAMS_MAX).find_map(|step| {
-            let slot = &self.0[(broker.cast_unsigned() as usize + step) % LAG_HISTOGRAMS_MAX];
-            let (owner, times) = &**slot.get_or_init(|| Box::new((broker, LatencyMs::default())));
-            (*owner == broker).then_some(times)
-        })
-    }
-
-    pub fn histograms(&self) -> impl Iterator<Item = &(i32, LatencyMs)> {
-        self.0.iter().filter_map(|slot| Some(&**slot.get()?))
     }
 }
 

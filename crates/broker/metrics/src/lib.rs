@@ -15,6 +15,7 @@ mod import;
 pub mod instrument;
 pub mod latest;
 mod limits;
+mod links;
 mod lists;
 mod metadata;
 mod names;
@@ -35,6 +36,7 @@ use std::sync::{Arc, OnceLock};
 pub use directory::DirectoryMetrics;
 pub use groups::{GroupFigures, LagFigures, OffsetFigures};
 pub use import::ImportMetrics;
+pub use links::{LinkTotals, LinkVerdict};
 pub use lists::Lists;
 pub use metadata::MetadataMetrics;
 pub use partition::PartitionMetrics;
@@ -121,7 +123,7 @@ const OF_PAGE: [Metric; 3] = [
 ];
 
 /// Every metric that is rendered, in groups. Each group has a title, sentences about its labels, and its metrics.
-pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 17] {
+pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 18] {
     [
         ("Requests, produce, flush, memory", "The gauges have the label `shard`.", ShardMetrics::TABLE),
         (
@@ -156,6 +158,7 @@ pub fn tables() -> [(&'static str, &'static str, &'static [Metric]); 17] {
             "These metrics have the label `topic`. Only topics that are being copied have them.",
             ImportMetrics::TABLE,
         ),
+        ("Links to other brokers", "These metrics have the label `peer`.", &links::OF_LINKS),
         ("Data directories", "These metrics have the label `dir`.", DirectoryMetrics::TABLE),
         ("Metadata", "", MetadataMetrics::TABLE),
         ("Connections", "", ProcessMetrics::TABLE),

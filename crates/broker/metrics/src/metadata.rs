@@ -2,6 +2,9 @@
 //!
 //! *Which core*: written by the metadata executor alone.
 
+use arc_swap::ArcSwap;
+use model::standing::Standing;
+
 use super::instrument::{ByNode, Counter, Gauge, LatencyMs};
 use super::table::metric_set;
 
@@ -55,5 +58,12 @@ metric_set! {
         brokers: Gauge = "chronik_brokers";
         /// Brokers that are neither fenced nor about to stop.
         brokers_live: Gauge = "chronik_brokers_live";
+        /// How often each node has failed without a plan since it was last sound for ten minutes. Only the controller
+        /// reports it.
+        broker_failures: ByNode = "chronik_broker_failures";
+    }
+    also {
+        /// The brokers that have failed lately, while this node is the controller.
+        standings: ArcSwap<Vec<Standing>>;
     }
 }

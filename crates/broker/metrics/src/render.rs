@@ -7,6 +7,7 @@
 
 mod groups;
 mod imports;
+mod links;
 mod partitions;
 mod queues;
 mod tiers;
@@ -34,6 +35,8 @@ pub struct Renderer {
     lists: Lists,
     /// Kind, severity and number. The caller finds them before each page.
     pub troubles: Vec<(&'static str, &'static str, usize)>,
+    /// The caller sets them before each page.
+    pub links: std::collections::BTreeMap<model::BrokerId, crate::LinkVerdict>,
     /// The caller sets them before each page, which uses them up.
     pub groups: Vec<crate::GroupFigures>,
 }
@@ -49,6 +52,7 @@ impl Renderer {
             was_full: false,
             lists,
             troubles: Vec::new(),
+            links: Default::default(),
             groups: Vec::new(),
         }
     }
@@ -67,6 +71,7 @@ impl Renderer {
         render_set(&mut page, MetadataMetrics::TABLE, &[metrics.metadata.read()], false);
         let shards: Vec<Vec<Reading>> = metrics.shards.iter().map(|shard| shard.read()).collect();
         render_set(&mut page, ShardMetrics::TABLE, &shards, true);
+        links::render(&mut page, metrics, &self.links);
         DirectoryMetrics::TABLE.iter().for_each(|metric| _ = page.family(metric));
         for directory in metrics.directories.get().into_iter().flatten() {
             let label = format!("dir=\"{}\"", partitions::escaped(&directory.path));

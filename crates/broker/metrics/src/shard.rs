@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use model::BrokerId;
 
-use super::followers::LatencyByBroker;
 use super::instrument::{Amount, ByApi, ByError, Counter, Gauge, LatencyMs, SecondsByApi, SizeBytes, TimeSpanUnion};
 use super::latest::Latest;
+use super::links::Links;
 use super::partition::PartitionMetrics;
 use super::queue::QueueFigures;
 use super::reasons::ByCloseReason;
@@ -297,8 +297,8 @@ metric_set! {
         cpu: ThreadClock;
         /// The total time in which at least one flush cycle was in flight.
         flushing: TimeSpanUnion;
-        /// `replication_lag`, broken down by follower.
-        lag_by_follower: LatencyByBroker;
+        /// The replication to each other broker.
+        links: Links;
     }
 }
 
@@ -412,7 +412,7 @@ impl ShardMetrics {
     /// Records the time from a local append until another replica has flushed the records.
     pub fn observe_replication_lag(&self, follower: BrokerId, time: Duration) {
         self.replication_lag.observe(time);
-        self.lag_by_follower.get_or_create(follower.0).inspect(|lag| lag.observe(time));
+        self.links.to(follower).inspect(|link| link.lag.observe(time));
     }
 
     /// Sets whether one flush makes all logs durable on this file system.

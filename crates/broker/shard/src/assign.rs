@@ -75,9 +75,9 @@ impl Assigner {
             .filter(|(topic, id)| self.cx.owns(topic, *id) && may_have_files(*id))
             .map(|(_, id)| id)
             .collect();
-        if !delta.broker_configs.is_empty() {
+        if !delta.broker_configs.is_empty() || !delta.features.is_empty() {
             // Topics take the broker's value of each config that they do not set themselves, so every topic may have
-            // changed. For the configs that delete, that may be another broker's value.
+            // changed. For the configs that delete, that may be another broker's value. Some settings depend on the level.
             self.adopt(&image, image.topics().map(|topic| &topic.id));
             self.coordinators.on_settings();
         } else {
@@ -147,7 +147,8 @@ impl Assigner {
             for topic in topics.filter_map(|id| image.topic(*id)) {
                 let config = config::topic::effective(&topic.configs, &broker);
                 let injected = self.cx.config.injected.drop_slow_followers.then_some(Duration::from_millis(20));
-                let lag_slow = broker.lag_slow().or(injected);
+                // The level rises to this one only while all replicas are in sync, which a slow follower would never be.
+                let lag_slow = broker.lag_slow().or(injected).filter(|_| image.level() >= model::level::RESTORES);
                 self.cx.view.lag_slow.set(lag_slow);
                 for (index, _) in topic.partitions.iter() {
                     let id = PartitionId { topic_id: topic.id, partition: *index };

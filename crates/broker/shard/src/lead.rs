@@ -18,6 +18,7 @@ mod delete_records;
 mod isr;
 mod receive;
 mod send;
+mod stalls;
 mod throttle;
 
 use std::cell::RefCell;
@@ -45,6 +46,7 @@ pub(super) struct Leaders {
     /// Beats when a follower has deleted records.
     log_starts_moved: Pulse,
     sources: RefCell<throttle::Sources>,
+    stalls: RefCell<stalls::Stalls>,
 }
 
 impl Leaders {
@@ -56,6 +58,7 @@ impl Leaders {
             streams: RefCell::default(),
             log_starts_moved: Pulse::default(),
             sources: RefCell::default(),
+            stalls: RefCell::default(),
         }
     }
 
@@ -88,8 +91,9 @@ impl Leaders {
         let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
         write.set_buffers(self.cx.config.broker.replica_socket_receive_buffer_bytes, -1);
         let window = if version >= GRANTS_WINDOWS { SendWindow::granted() } else { SendWindow::fixed(window_bytes) };
+        let round_trip = write.tcp_figures().round_trip;
         let stream =
-            Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, write.round_trip(), serves_reads));
+            Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, round_trip, serves_reads));
         self.streams.borrow_mut().push(stream.clone());
         self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
         self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));

@@ -4,6 +4,7 @@
 pub(super) mod send_window;
 pub(super) mod to_follower;
 pub(super) mod to_leader;
+pub(crate) mod traffic;
 pub(super) mod window_pool;
 
 pub(super) use to_follower::StreamToFollower;

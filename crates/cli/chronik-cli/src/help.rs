@@ -22,8 +22,8 @@ Access    user           list, create, password, delete
           quota          list, set, unset
 Cluster   health, top    say what is wrong, and who causes the load
           config         list, get, set, unset
-          broker         list, dirs, wait, remove, voters, add-voter,
-                         remove-voter, finish-upgrade, log-level
+          broker         list, dirs, wait, demote, promote, remove, voters,
+                         add-voter, remove-voter, finish-upgrade, log-level
           partition      list, move, moves, cancel, throttle, replicate,
                          elect, accept-loss, set-aside
           balance        plan, mode

@@ -88,7 +88,7 @@ fn sentence(error: ResponseError) -> String {
         ThrottlingQuotaExceeded => "this client has used up its quota",
         ReassignmentInProgress => "the partition is being moved",
         NoReassignmentInProgress => "the partition is not being moved",
-        PreferredLeaderNotAvailable => "the preferred leader is down or not in sync",
+        PreferredLeaderNotAvailable => "the preferred leader is down, demoted or not in sync",
         EligibleLeadersNotAvailable | IneligibleReplica => "no suitable replica is running",
         ElectionNotNeeded => "the partition has the right leader already",
         NotController | StaleControllerEpoch | UnknownControllerId => {

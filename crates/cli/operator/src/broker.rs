@@ -1,5 +1,6 @@
 //! `chronik broker`: the members of the cluster.
 
+mod demote;
 mod dirs;
 mod finish_upgrade;
 mod list;
@@ -18,6 +19,10 @@ pub enum Task {
     Dirs(dirs::Args),
     /// Waits until a broker may stop, or is ready again
     Wait(wait::Args),
+    /// Moves a broker's leaderships to other brokers, and keeps its replicas
+    Demote(demote::Demotion),
+    /// Lets a demoted broker lead again
+    Promote(demote::Args),
     /// Moves all replicas off a broker, which may be down, and removes it from the cluster
     Remove(remove::Args),
     /// Shows which brokers vote on the metadata, and the metadata level
@@ -36,6 +41,8 @@ impl Task {
             Task::List(args) => list::run(&args),
             Task::Dirs(args) => dirs::run(&args),
             Task::Wait(args) => wait::run(&args),
+            Task::Demote(args) => demote::demote(&args),
+            Task::Promote(args) => demote::promote(&args),
             Task::Remove(args) => remove::run(&args),
             Task::Voters(args) => quorum::run(&args),
             Task::AddVoter(args) => voters::add(&args),

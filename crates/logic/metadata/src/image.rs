@@ -43,7 +43,7 @@ mod tiers;
 
 use access::Access;
 pub use acls::Acls;
-pub use balance::DRAINING;
+pub use balance::{DEMOTED, DRAINING};
 pub(crate) use balance::{PartitionCountsByBroker, is_true};
 pub use delta::Delta;
 pub use history::{History, HistoryRelation};

@@ -132,6 +132,9 @@ requests! {
         wants_to_leave: bool,
         /// The version of the image that all shards of the broker have applied.
         applied: u64,
+        /// The brokers to which this broker's replication has stalled.
+        #[serde(with = "Since::<13>")]
+        stalled_followers: Vec<BrokerId>,
     } -> Result<HeartbeatReply, IncarnationError>;
     /// A leader proposes in-sync replicas. The answers are in the order of the proposals.
     since 1: AlterIsr { broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal> }

@@ -77,6 +77,8 @@ pub(crate) struct Isr {
     /// An earlier proposal may still be committed, as long as the partition epoch has not moved.
     is_in_doubt: bool,
     not_before: Monotonic,
+    /// See [`View::deaf_at`].
+    deaf_at: Option<Monotonic>,
     injected: InjectedFaults,
 }
 
@@ -108,6 +110,7 @@ impl Isr {
             in_flight: None,
             is_in_doubt: false,
             not_before: now,
+            deaf_at: None,
             injected,
         };
         // No replica has acknowledged yet, so there is no high watermark to check members against.
@@ -253,6 +256,11 @@ impl Isr {
         replica.map(|replica| replica.open(session, logs_agree))
     }
 
+    /// The leader knows no controller.
+    pub(crate) fn on_deaf(&mut self, now: Monotonic) {
+        self.deaf_at = Some(now);
+    }
+
     /// A follower's stream has broken.
     pub(crate) fn on_closed(&mut self, broker: BrokerId, now: Monotonic) {
         self.others.iter_mut().filter(|replica| replica.broker == broker).for_each(|replica| replica.close(now));
@@ -281,7 +289,7 @@ impl Isr {
 
     /// Updates which replicas are caught up.
     pub(crate) fn look(&mut self, offsets: &ReplicaOffsets, now: Monotonic) {
-        let view = view(&self.log_ends, self.lag_limits, offsets, now);
+        let view = view(&self.log_ends, self.lag_limits, self.deaf_at, offsets, now);
         self.others.iter_mut().for_each(|replica| replica.look(&view));
         self.forget_lapsed_sample(now);
         let Some(sample) = self.sample else { return };
@@ -425,6 +433,12 @@ impl Isr {
     }
 }
 
-fn view<'a>(log_ends: &'a LogEndHistory, limits: LagLimits, offsets: &ReplicaOffsets, now: Monotonic) -> View<'a> {
-    View { now, high_watermark: offsets.high_watermark().0, log_end: offsets.log_end().0, log_ends, limits }
+fn view<'a>(
+    log_ends: &'a LogEndHistory,
+    limits: LagLimits,
+    deaf_at: Option<Monotonic>,
+    offsets: &ReplicaOffsets,
+    now: Monotonic,
+) -> View<'a> {
+    View { now, high_watermark: offsets.high_watermark().0, log_end: offsets.log_end().0, log_ends, limits, deaf_at }
 }

@@ -365,6 +365,7 @@ impl Leader {
         self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, too_few)));
         self.replicated_waiters.hurry(now.after(ack_timeout));
         self.ack_timeout = Some(ack_timeout);
+        self.isr.on_deaf(now);
         self.look_for_replicas(now);
         self.expire(now, fx);
     }

@@ -22,5 +22,8 @@ pub(crate) const REPLICA_OPEN: Duration = Duration::from_millis(2_500);
 /// Time for which an in-sync follower may take to reopen its partitions after its stream has broken.
 pub(crate) const REPLICA_REOPEN: Duration = Duration::from_millis(500);
 
+/// Further time in which such a follower must flush a record, if it lacks any.
+pub(crate) const REPLICA_FLUSH: Duration = Duration::from_secs(2);
+
 /// An asynchronous replica that lags by no more than this has caught up: its move may end, or it may become synchronous.
 pub(crate) const COPIED_LAG_MAX: Duration = Duration::from_secs(1);

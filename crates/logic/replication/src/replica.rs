@@ -90,6 +90,8 @@ pub(super) struct View<'a> {
     pub(super) log_end: i64,
     pub(super) log_ends: &'a LogEndHistory,
     pub(super) limits: LagLimits,
+    /// When the leader last knew no controller. Its own network, or the whole one, may have been away until then.
+    pub(super) deaf_at: Option<Monotonic>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,6 +115,9 @@ pub(super) struct Replica {
     is_open: bool,
     /// When the replica's stream broke. `None` if the stream is open or the replica has not connected yet.
     closed_at: Option<Monotonic>,
+    /// When a stream broke, unless the replica has flushed more since, or all records. A link that drops large packets lets
+    /// it open new sessions, but carries no records.
+    broke_at: Option<Monotonic>,
     /// In the eligible leader replicas (ELR): it may be elected when no ISR member is left.
     is_eligible_leader: bool,
     /// The leader has reported in this session that this replica lost records.
@@ -156,6 +161,7 @@ impl Replica {
             session: None,
             is_open: false,
             closed_at: None,
+            broke_at: None,
             is_eligible_leader: false,
             is_told_lost: false,
             caught_up_at: None,
@@ -205,6 +211,7 @@ impl Replica {
     pub(super) fn close(&mut self, now: Monotonic) {
         self.is_open = false;
         self.closed_at.get_or_insert(now);
+        self.broke_at.get_or_insert(now);
     }
 
     pub(super) fn has_asked(&self) -> bool {
@@ -221,7 +228,9 @@ impl Replica {
         if let Some(end) = self.flushed_end {
             if self.moved.is_none_or(|(before, _)| before != end) {
                 self.moved = Some((end, view.now));
+                self.broke_at = self.closed_at;
             }
+            self.broke_at.take_if(|_| self.is_open && end >= view.log_end);
             let known = if end >= view.log_end { Some(view.now) } else { view.log_ends.caught_up_at(end) };
             self.caught_up_at = self.caught_up_at.max(known);
         }
@@ -268,7 +277,7 @@ impl Replica {
         }
     }
 
-    /// Whether a member lacks records and has had no stream for longer than a follower needs to open a session. This
+    /// Whether a member lacks records and has had no working stream for longer than a follower needs to open one. This
     /// limit is separate from the lag limit, which is for slow followers.
     fn is_cut_off(&self, view: &View<'_>) -> bool {
         let (closed_at, opens_within) = match self.session {
@@ -278,7 +287,11 @@ impl Replica {
             Some(_) if self.mode == Mode::Distant => (self.closed_at, limits::REPLICA_OPEN),
             Some(_) => (self.closed_at, limits::REPLICA_REOPEN),
         };
-        self.flushed_end != Some(view.log_end) && closed_at.is_some_and(|at| view.now.since(at) > opens_within)
+        let is_over = |at: Option<Monotonic>, time| at.is_some_and(|at| view.now.since(at) > time);
+        let is_excused = view.deaf_at.is_some_and(|at| view.now.since(at) <= limits::REPLICA_OPEN);
+        let stays_away =
+            is_over(closed_at, opens_within) || is_over(self.broke_at, opens_within + limits::REPLICA_FLUSH);
+        self.flushed_end != Some(view.log_end) && stays_away && !is_excused
     }
 
     /// Whether the replica has acknowledged in this session, and is either fully caught up or has made progress

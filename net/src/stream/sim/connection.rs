@@ -17,6 +17,8 @@ use rand::Rng;
 use super::network::{ConnectionId, Network, Side, wake};
 use super::{Shared, lock};
 
+const SMALL_PACKET_BYTES_MAX: usize = 1500;
+
 /// What travels in one direction.
 pub(super) enum Packet {
     Data(Bytes),
@@ -56,8 +58,16 @@ impl Pipe {
         self.on_its_way.clear();
     }
 
-    fn pop_due(&mut self, now_ns: u64) -> Option<Packet> {
-        if self.is_late(now_ns) { self.on_its_way.pop_front().map(|(_, packet)| packet) } else { None }
+    pub(super) fn is_next_large(&self) -> bool {
+        matches!(self.on_its_way.front(), Some((_, Packet::Data(bytes))) if bytes.len() > SMALL_PACKET_BYTES_MAX)
+    }
+
+    fn pop_due(&mut self, now_ns: u64, drops_large: bool) -> Option<Packet> {
+        if self.is_late(now_ns) && !(drops_large && self.is_next_large()) {
+            self.on_its_way.pop_front().map(|(_, packet)| packet)
+        } else {
+            None
+        }
     }
 }
 
@@ -138,12 +148,12 @@ impl Network {
         if self.is_cut(peer_ip, own_ip) {
             return self.hold_back(id, 1 - side);
         }
-        let is_powered = self.is_powered(own_ip);
+        let (is_powered, drops_large) = (self.is_powered(own_ip), self.narrow.contains(&(peer_ip, own_ip)));
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.ends[1 - side].is_held_back = false;
         let end = &mut connection.ends[side];
         let mut is_unwanted = false;
-        while let Some(packet) = end.incoming.pop_due(now_ns) {
+        while let Some(packet) = end.incoming.pop_due(now_ns, drops_large) {
             match packet {
                 Packet::Data(_) if end.is_closed || end.unknown_since_ns.is_some() => is_unwanted = true,
                 Packet::Data(bytes) => end.incoming.arrived.extend_from_slice(&bytes),
@@ -151,6 +161,9 @@ impl Network {
                 Packet::Reset => end.fail(now_ns, io::ErrorKind::ConnectionReset),
             }
             wake(&mut end.reader);
+        }
+        if end.incoming.is_late(now_ns) {
+            self.hold_back(id, 1 - side);
         }
         if is_unwanted && is_powered {
             self.abandon(id, side);

@@ -85,6 +85,8 @@ pub(super) struct Network {
     pub(super) connections: BTreeMap<ConnectionId, Connection>,
     /// For each direction that is cut: when the cut began, in ns.
     pub(super) cuts: BTreeMap<(IpAddr, IpAddr), u64>,
+    /// The directions that drop large packets.
+    pub(super) narrow: BTreeSet<(IpAddr, IpAddr)>,
     /// For each delayed direction: the maximum extra latency, in ns.
     pub(super) delays: BTreeMap<(IpAddr, IpAddr), u64>,
     /// For each lossy direction: one packet in this many is lost and retransmitted.
@@ -110,6 +112,7 @@ impl Network {
             attempts: BTreeMap::new(),
             connections: BTreeMap::new(),
             cuts: BTreeMap::new(),
+            narrow: BTreeSet::new(),
             delays: BTreeMap::new(),
             losses: BTreeMap::new(),
             distances: BTreeMap::new(),

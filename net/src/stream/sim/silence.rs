@@ -42,6 +42,7 @@ impl Network {
     /// Ends cuts, delays and losses in the directions that `heals` selects.
     pub(super) fn heal(&mut self, heals: impl Fn((IpAddr, IpAddr)) -> bool) {
         self.cuts.retain(|direction, _| !heals(*direction));
+        self.narrow.retain(|direction| !heals(*direction));
         self.delays.retain(|direction, _| !heals(*direction));
         self.losses.retain(|direction, _| !heals(*direction));
         for (id, side) in self.ends(|_, _| true) {
@@ -153,7 +154,9 @@ impl Network {
             return;
         }
         let is_too_long = |since_ns: Option<u64>| since_ns.is_some_and(|since| since + SILENCE_NS_MAX <= self.now_ns);
-        let is_unacknowledged = self.is_cut(own_ip, peer_ip) && is_too_long(peer.incoming.first_due_ns());
+        let is_too_large = self.narrow.contains(&(own_ip, peer_ip)) && peer.incoming.is_next_large();
+        let is_unacknowledged =
+            (is_too_large || self.is_cut(own_ip, peer_ip)) && is_too_long(peer.incoming.first_due_ns());
         let is_blocked = is_too_long(own.blocked_since_ns);
         let is_silent = is_too_long(self.silent_since_ns(peer_ip, own_ip)) || is_too_long(peer.unknown_since_ns);
         let hears_nothing = !own.is_closed && is_silent && self.probes(id, side);
@@ -173,6 +176,9 @@ impl Network {
             // A kernel that still waited for an acknowledgement does not tell the other end.
             self.expect_silence(id, 1 - side);
         } else {
+            if self.narrow.contains(&(own_ip, peer_ip)) {
+                self.connections.entry(id).and_modify(|it| it.ends[1 - side].incoming.lose_packets());
+            }
             self.abandon(id, side);
         }
     }

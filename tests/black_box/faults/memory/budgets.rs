@@ -176,6 +176,6 @@ fn the_metrics_of_groups_with_long_ids_fit_into_memory() {
     assert!(metrics["chronik_metrics_omitted_series"] > 0.0);
     let page_bytes = broker.admin_get("/metrics").expect("an answer").len();
     // The series that every broker has are never left out.
-    assert!(page_bytes < (4 << 20) + 27_000, "{page_bytes}");
+    assert!(page_bytes < (4 << 20) + 29_000, "{page_bytes}");
     assert_eq!(broker.log().matches("/metrics leaves out").count(), 1);
 }

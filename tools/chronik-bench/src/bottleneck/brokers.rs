@@ -101,6 +101,7 @@ fn compute_load(broker_id: i32, first: &Counters, last: &Counters) -> Option<Bro
         flush: LatencySummary { p99_ms: time_weighted_quantile_ms(&cycles, tail_ms), ..summarize_latency(&cycles) },
         drive_p99_ms: time_weighted_quantile_ms(&cycles, tail_ms + processor_wait_ms),
         followers: followers.collect(),
+        link_troubles: last.link_troubles.clone(),
         under_replicated_partitions: first.under_replicated_partitions.max(last.under_replicated_partitions),
     })
 }

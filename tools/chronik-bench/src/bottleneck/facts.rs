@@ -134,6 +134,9 @@ pub(super) struct BrokerLoad {
     pub drive_p99_ms: f64,
     /// For each follower, by broker id: the time from an append on this broker until the follower has flushed it.
     pub followers: BTreeMap<i32, LatencySummary>,
+    /// What the broker said about its links at the end of the run.
+    #[cfg_attr(test, serde(default))]
+    pub link_troubles: Vec<String>,
     pub under_replicated_partitions: usize,
 }
 

@@ -69,7 +69,14 @@ fn fuzz_a_metadata_request_and_its_outcome_are_read_or_refused() {
     const VERSION: u32 = cluster::peer::supported::Supported::OURS.newest_version;
     let topic = NewTopic { name: "t".into(), configs: vec![("a".into(), Some("b".into()))], ..NewTopic::default() };
     let create: Request = CreateTopics { topics: vec![topic; 3], validate_only: false }.into();
-    let heartbeat = Heartbeat { broker: BrokerId(1), epoch: BrokerEpoch(2), wants_to_leave: false, applied: 7 }.into();
+    let heartbeat = Heartbeat {
+        broker: BrokerId(1),
+        epoch: BrokerEpoch(2),
+        wants_to_leave: false,
+        applied: 7,
+        stalled_followers: Vec::new(),
+    }
+    .into();
     let outcomes: [Result<Reply, SubmitError>; 2] =
         [Ok(Reply::CreateTopics(Vec::new())), Err(SubmitError::TooLarge("a sentence".into()))];
     let mut samples: Vec<Vec<u8>> = [create, heartbeat].iter().map(|request| wire::encode(request, VERSION)).collect();

@@ -26,6 +26,8 @@ pub struct Counters {
     pub stages: StageLatencies,
     /// The brokers that follow this one, by id.
     pub followers: BTreeMap<i32, FollowerCounters>,
+    /// What the broker says about links that delay its writes now.
+    pub link_troubles: Vec<String>,
     /// The number of partitions that this broker leads, and in which a replica is out of sync now.
     pub under_replicated_partitions: usize,
     /// The number of requests after which a client had to pause because of a quota.

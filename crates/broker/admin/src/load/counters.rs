@@ -18,8 +18,8 @@ const PROC_STAT_TICK_NS: u64 = 10_000_000;
 pub(super) fn read_all(shared: &Shared, process_id: &str) -> Counters {
     let shards = &shared.metrics.shards;
     let mut followers = BTreeMap::<i32, FollowerCounters>::new();
-    for (broker, lag) in shards.iter().flat_map(|shard| shard.lag_by_follower.histograms()) {
-        followers.entry(*broker).or_default().lag.add(&times_with_buckets(lag));
+    for (broker, link) in shards.iter().flat_map(|shard| shard.links.iter()) {
+        followers.entry(broker.0).or_default().lag.add(&times_with_buckets(&link.lag));
     }
     let mut under_replicated_partitions = 0;
     for partition in lock(&shared.renderer).lists().partitions().filter(|partition| partition.leader.leads()) {
@@ -28,6 +28,7 @@ pub(super) fn read_all(shared: &Shared, process_id: &str) -> Counters {
             followers.entry(broker).or_default().lacking_records += u64::try_from(records).unwrap_or(0);
         }
     }
+    let link_troubles = lock(&shared.reporter).link_troubles().into_iter().map(|it| it.what).collect();
     Counters {
         process_id: process_id.to_owned(),
         machine_id: machine_id(),
@@ -49,6 +50,7 @@ pub(super) fn read_all(shared: &Shared, process_id: &str) -> Counters {
             sum
         }),
         followers,
+        link_troubles,
         under_replicated_partitions,
         throttled_requests: shards.iter().map(|shard| shard.throttled.get()).sum(),
         throttled_ns_by_client_id: lock(&shared.reporter).load_window.throttled_ns_by_client_id(),

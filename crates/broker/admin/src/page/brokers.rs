@@ -56,7 +56,11 @@ pub(super) fn list(view: &View<'_>) -> Markup {
         let fullest = disks.map(Disk::used_share).reduce(f64::max);
         html! {
             (broker_link(broker.id))
-            td { (state(view, broker)) @if image.is_draining(broker.id) { " " (badge("notice", "draining")) } }
+            td {
+                (state(view, broker))
+                @if image.is_draining(broker.id) { " " (badge("notice", "draining")) }
+                @if image.is_demoted(broker.id) { " " (badge("notice", "demoted")) }
+            }
             td {
                 @if let Some(endpoint) = broker.endpoints.first() { (endpoint.host) ":" (endpoint.port) }
                 @if let Some(rack) = &broker.rack { small { (rack) } }

@@ -25,6 +25,8 @@ const TROUBLES_MAX: usize = 20;
 pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     let mut found = Vec::from_iter(of_controller(view));
     found.extend(view.image.brokers().values().filter_map(|broker| of_broker(view, broker)));
+    let demoted = view.image.brokers().keys().filter(|id| view.image.is_demoted(**id));
+    found.extend(demoted.map(|id| Kind::BrokerDemoted.found(format!("Broker {} is demoted", id.0))));
     found.extend(members::of_voters(view.image));
     let of_partitions = [
         (State::NoLeader, Kind::NoLeader, "without a leader"),

@@ -4,6 +4,7 @@ use extensions::trouble::{Kind, Trouble};
 use metrics::instrument::Gauge;
 use metrics::{Lists, Metrics, ShardMetrics, StoreMetrics};
 use model::BrokerId;
+use model::standing::{Failure, Standing};
 use runtime::Rt;
 
 use super::{Report, copies, tiers};
@@ -143,6 +144,7 @@ pub(super) fn find(
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));
         found.push(Kind::ReplicasStuck.found(what));
     }
+    found.extend(metrics.metadata.standings.load().iter().filter_map(of_standing));
     found.extend(tiers::troubles(me, lists.partitions(), report.disks.iter().map(|disk| disk.size).sum()));
     found.extend(tiers::of_broker(me, metrics));
     found.extend(tiers::leftover_objects_trouble(metrics));
@@ -150,6 +152,17 @@ pub(super) fn find(
     found.extend(copies::trouble(me, lists.partitions()));
     found.extend(metrics.security.stores.get().into_iter().flatten().flat_map(|store| of_store(me, store)));
     found
+}
+
+fn of_standing(&Standing { broker: BrokerId(id), failures, latest, held_for }: &Standing) -> Option<Trouble> {
+    let (left, failures) = (units::duration(held_for?.as_secs() + 1), count(failures, "recent failure"));
+    let latest = match latest {
+        Failure::Down => "it was down or cut off",
+        Failure::Disk => "its disk did not work",
+        Failure::CutOff => "it could not reach its followers",
+    };
+    let what = format!("Broker {id} gets leaderships back by itself only in {left}, after {failures}: {latest}");
+    Some(Kind::BrokerHeld.found(what))
 }
 
 /// Coordinators know nothing of a transaction whose marker was lost, so the partitions' leaders report it.

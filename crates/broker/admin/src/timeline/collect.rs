@@ -1,17 +1,19 @@
 //! Fills the timeline: asks each running broker for its newest samples. After a start, it also asks one of them for the
-//! past of the rest, which includes this broker.
+//! past of the rest, which includes this broker. The times of the answers are also the round trips of the links.
 //!
 //! *Which core*: the admin thread. *Invariants*: a round ends within an interval, so it never delays the next sample.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use metadata::image::Image;
 use model::BrokerId;
 use runtime::Rt;
 
 use super::{Asked, LENGTH, Track};
 use crate::history::INTERVAL;
+use crate::report::links::LinkSample;
 use crate::report::{Question, Report};
 use crate::{ANSWER_MAX, Shared, lock, now};
 
@@ -29,6 +31,7 @@ struct Heard {
     at: Instant,
     /// `None` for an earlier build, which keeps no timeline.
     up_seconds: Option<u64>,
+    round_trip: Duration,
 }
 
 impl Collector {
@@ -53,6 +56,21 @@ impl Collector {
                 None => {}
             }
         }
+        self.sample_links(shared, &image, begun);
+    }
+
+    fn sample_links(&self, shared: &Shared, image: &Image, begun: Instant) {
+        let (me, totals) = (shared.config.process.node_id, shared.metrics.link_totals());
+        let samples = image.live_brokers().filter(|broker| broker.id != me).map(|peer| {
+            let heard = self.heard.get(&peer.id).filter(|heard| heard.at == begun && heard.up_seconds.is_some());
+            let sample = LinkSample {
+                round_trip: heard.map(|heard| heard.round_trip),
+                totals: totals.get(&peer.id).copied().unwrap_or_default(),
+                is_to_other_site: peer.site() != image.site(me),
+            };
+            (peer.id, sample)
+        });
+        lock(&shared.reporter).links.add(samples.collect());
     }
 
     /// How many samples to ask the broker for, if it is its turn.
@@ -70,12 +88,13 @@ impl Collector {
 
 async fn fetch(shared: &Shared, broker: BrokerId, of: BrokerId, length: usize, at: Instant) -> Option<Heard> {
     let question = Question { track: Some(Asked { broker: of.0, length }), ..Question::default() };
+    let asked = now();
     let Report { track, history, up_seconds, .. } = shared.ask(broker, &question, ANSWER_MAX).await.ok()?;
-    let up_seconds = track.is_some().then_some(up_seconds);
+    let (round_trip, up_seconds) = (now() - asked, track.is_some().then_some(up_seconds));
     let track = match broker == of {
         true => Track { up_at_ms: Some(Rt::Ring.wall_ms()), ..track.unwrap_or_else(|| history[..].into()) },
         false => track?,
     };
     lock(&shared.timeline).fill(of, track);
-    Some(Heard { at, up_seconds })
+    Some(Heard { at, up_seconds, round_trip })
 }

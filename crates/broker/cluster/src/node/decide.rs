@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    Build, Decision, Liveness, MembersError, Rules, adopt_log, allocate_producer_ids, alter_configs, alter_credentials,
-    alter_isr, alter_quotas, bind_voter, check_member, create_acls, create_offsets_topic, create_partitions,
-    create_topics, create_transactions_topic, declare_defaults, delete_acls, delete_topics, elect_leaders, hand_over,
-    hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions, register_broker,
-    release_replica, report_failed_logs, report_lost_replicas, report_missing_logs, report_repaired_logs, set_vote,
-    step_down, unregister_broker,
+    Build, Decision, Liveness, MembersError, Rules, Standings, adopt_log, allocate_producer_ids, alter_configs,
+    alter_credentials, alter_isr, alter_quotas, bind_voter, check_member, create_acls, create_offsets_topic,
+    create_partitions, create_topics, create_transactions_topic, declare_defaults, delete_acls, delete_topics,
+    elect_leaders, hand_over, hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions,
+    register_broker, release_replica, report_failed_logs, report_lost_replicas, report_missing_logs,
+    report_repaired_logs, set_vote, step_down, unregister_broker,
 };
 use metadata::controller::{
     commit_tiers, declare_settings, forget_tier, hide_topics, make_room, purge_topics, set_store, undelete_topic,
@@ -33,6 +33,7 @@ pub(super) struct DecisionInputs<'a> {
     pub(super) image: &'a Image,
     pub(super) rules: &'a Rules,
     pub(super) liveness: &'a Liveness,
+    pub(super) standings: &'a Standings,
     pub(super) balancer: &'a Balancer,
     pub(super) now: Monotonic,
     /// Ids for new topics.
@@ -45,7 +46,7 @@ pub(super) struct DecisionInputs<'a> {
 }
 
 pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision<Reply> {
-    let DecisionInputs { image, rules, liveness, balancer, now, ids, index, quorum, builds } = *inputs;
+    let DecisionInputs { image, rules, liveness, standings, balancer, now, ids, index, quorum, builds } = *inputs;
     match request {
         Request::CreateTopics(CreateTopics { topics, validate_only }) => {
             let decision = make_room(image, rules, create_topics(image, topics, ids, rules));
@@ -94,7 +95,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             heartbeat(image, beat, liveness.known_everywhere(image), rules).map(Reply::Heartbeat)
         }
         Request::AlterIsr(AlterIsr { broker, epoch, proposals }) => {
-            let may_join = |member, id| liveness.has_disk_for(member, id, now);
+            let may_join = |member, id| standings.has_disk_for(member, id, now);
             alter_isr(image, *broker, *epoch, proposals, may_join, rules).map(Reply::AlterIsr)
         }
         Request::CommitTiers(CommitTiers { broker, epoch, commits }) => {
@@ -124,7 +125,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         }
         Request::ReportLoad(_) => Decision { outcome: Reply::ReportLoad(()), changes: Vec::new() },
         Request::DescribeBalance(_) => Decision {
-            outcome: Reply::DescribeBalance(balancer.describe(image, rules, liveness, now)),
+            outcome: Reply::DescribeBalance(balancer.describe(image, rules, standings, now)),
             changes: Vec::new(),
         },
         Request::HandOver(HandOver { broker, epoch }) => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),

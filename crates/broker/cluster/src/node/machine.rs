@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use metadata::controller::{Build, Refusals, Rules};
+use metadata::controller::{Build, Refusals, Rules, Standings};
 use metadata::image::{Delta, Image, Member};
 use metadata::request::SubmitError;
 use model::{BrokerId, Monotonic, level};
@@ -68,6 +68,8 @@ pub(super) struct Machine {
     controller_state: ControllerState,
     /// Kept across terms, because a broker process that has ended does not come back.
     refusals: Refusals,
+    /// Kept across terms too, and also while another member is the controller.
+    standings: Standings,
     /// The term and the raft id of the latest leader whose process has exited.
     gone_leader: Option<(u64, u64)>,
     /// The build of each broker, according to its latest report.
@@ -84,6 +86,9 @@ pub(super) struct Machine {
     writing: Writing,
     /// The current or latest controller, and when this node last heard from it.
     leader_heard: Option<(BrokerId, Monotonic)>,
+    /// When this node last heard from any member, and when it last did so after a long silence.
+    anybody_heard: Option<Monotonic>,
+    silence_ended: Option<Monotonic>,
     waiting: VecDeque<Waiting>,
     /// Maximum size, in bytes, of the applied entries that are kept in memory when no follower needs them.
     tail_bytes_max: usize,
@@ -169,6 +174,7 @@ impl Machine {
             controller_term: None,
             controller_state: ControllerState::default(),
             refusals: Refusals::default(),
+            standings: Standings::new(&rules),
             gone_leader: None,
             builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
@@ -178,6 +184,8 @@ impl Machine {
             leaderless_ticks: 0,
             writing: Writing::default(),
             leader_heard: None,
+            anybody_heard: None,
+            silence_ended: None,
             waiting: VecDeque::new(),
             tail_bytes_max: usize::try_from(snapshot_bytes).unwrap_or(usize::MAX).min(TAIL_BYTES_MAX),
             keep_above: None,
@@ -267,6 +275,7 @@ impl Machine {
             self.review_statuses();
         }
         self.set_election_timeout();
+        self.standings.expire(&self.image, now);
         self.run_controller_duties(now);
     }
 

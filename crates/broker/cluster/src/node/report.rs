@@ -246,6 +246,8 @@ fn because(reason: Reason) -> &'static str {
         Reason::Planned => "the balancer moves it",
         Reason::Draining => "its leader's broker is being drained",
         Reason::WithoutStore => "its leader does not use the cluster's store",
+        Reason::CutOff => "its leader cannot reach its followers",
+        Reason::Demoted => "its leader's broker is demoted",
         Reason::Damaged => "a leader's log is damaged",
         Reason::Repaired => "a log is repaired",
         Reason::LongestLog => "unclean elections are enabled, and no live replica has a longer log",

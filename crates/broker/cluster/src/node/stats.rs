@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use metadata::image::{BrokerList, Delta, Image};
 use metrics::MetadataMetrics;
+use model::standing::Standing;
 
 /// Counters since the start, and the node's current state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,6 +95,13 @@ impl Stats {
     pub(super) fn on_conflicts(&self, conflicts: usize, has_refused_duplicate: bool) {
         self.metrics.metadata_conflicts.set_size(conflicts);
         self.metrics.duplicate_refused.set(i64::from(has_refused_duplicate));
+    }
+
+    pub(super) fn on_standings(&self, standings: Vec<Standing>) {
+        self.metrics.broker_failures.set(standings.iter().map(|it| (it.broker.0, it.failures.into())));
+        if !standings.is_empty() || !self.metrics.standings.load().is_empty() {
+            self.metrics.standings.store(Arc::new(standings));
+        }
     }
 
     /// Takes the counts of the balancer's latest plan.

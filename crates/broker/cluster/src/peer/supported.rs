@@ -18,6 +18,7 @@
 //! | 10 | leaders load and store the progress of share groups, and tell coordinators the offsets of their logs |
 //! | 11 | leaders tell coordinators where a share group begins |
 //! | 12 | followers grant the windows of replication streams |
+//! | 13 | heartbeats name the followers to which replication has stalled |
 
 use model::level;
 
@@ -40,7 +41,7 @@ pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
 /// The first protocol version in which followers grant the windows of replication streams.
 pub const GRANTS_WINDOWS: u32 = 12;
 
-const NEWEST_VERSION: u32 = 12;
+const NEWEST_VERSION: u32 = 13;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

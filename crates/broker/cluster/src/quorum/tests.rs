@@ -208,7 +208,11 @@ impl Group {
             panic!("it is registered")
         };
         let applied = u64::MAX >> 1;
-        self.ask(member, Heartbeat { broker, epoch, wants_to_leave: false, applied }.into()).unwrap();
+        self.ask(
+            member,
+            Heartbeat { broker, epoch, wants_to_leave: false, applied, stalled_followers: Vec::new() }.into(),
+        )
+        .unwrap();
     }
 
     /// Creates a topic with a config of `bytes` bytes that do not compress.
@@ -400,6 +404,7 @@ fn a_controller_that_stops_does_not_tell_a_caller_that_its_own_node_does() {
     group.register(other);
     group.spawn(controller, async move { node.stop().await });
     let epoch = group.node(other).image().brokers()[&BrokerId(other)].epoch;
-    let beat = Heartbeat { broker: BrokerId(other), epoch, wants_to_leave: false, applied: 0 };
+    let beat =
+        Heartbeat { broker: BrokerId(other), epoch, wants_to_leave: false, applied: 0, stalled_followers: Vec::new() };
     assert_eq!(group.ask(other, beat.into()), Err(SubmitError::Unknown));
 }

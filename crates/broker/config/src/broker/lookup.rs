@@ -8,8 +8,9 @@ use crate::value::Value;
 
 /// Settings that a broker can only be started with at their defaults. Other brokers act on them too, so their values
 /// must be in the metadata, where clients put them.
-pub(crate) const RUN_TIME_ONLY: [&str; 7] = [
+pub(crate) const RUN_TIME_ONLY: [&str; 8] = [
     "active.site",
+    "broker.demoted",
     "broker.draining",
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",

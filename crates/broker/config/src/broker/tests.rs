@@ -6,7 +6,7 @@ use super::*;
 
 /// Settings that are not in Kafka's configuration file: it lacks them, or takes them only at run time or in
 /// its authorizer.
-const OURS: [&str; 35] = [
+const OURS: [&str; 36] = [
     "active.site",
     "admin.authentication",
     "allow.everyone.if.no.acl.found",
@@ -15,6 +15,7 @@ const OURS: [&str; 35] = [
     "balance.copies.per.broker",
     "balance.interval.ms",
     "balance.mode",
+    "broker.demoted",
     "broker.draining",
     "delete.topic.undo.ms",
     "follower.read.policy",
@@ -68,7 +69,8 @@ fn every_refused_setting_says_why() {
 
 #[test]
 fn a_setting_that_other_brokers_must_know_has_its_default_at_a_start() {
-    for (name, other) in RUN_TIME_ONLY.into_iter().zip(["west", "true", "9", "9", "compact", "east:3", "true"]) {
+    for (name, other) in RUN_TIME_ONLY.into_iter().zip(["west", "true", "true", "9", "9", "compact", "east:3", "true"])
+    {
         assert!(check_at_start(name, setting(name).unwrap().default.unwrap()).is_ok(), "{name}");
         assert!(check_at_start(name, other).is_err_and(|why| why.contains("in the running cluster")), "{name}");
         assert!(check(name, other).is_ok());

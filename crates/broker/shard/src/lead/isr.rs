@@ -29,7 +29,8 @@ impl Leaders {
                 let is_produce_waiting = self.replicas.produces.pending.has_waiters();
                 let pause = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP } else { limits::ISR_CHECK_INTERVAL };
                 self.cx.rt.sleep(pause).await;
-                if !self.tick(controller_timeout) && !is_produce_waiting {
+                let needs_timer = self.tick(controller_timeout) | self.look_for_stalls();
+                if !needs_timer && !is_produce_waiting {
                     break;
                 }
             }

@@ -152,6 +152,7 @@ impl Leaders {
         request: &SessionRequest,
         effects: &mut Effects,
     ) {
+        stream.traffic.on_session_request();
         let replica = table.get_mut(id).filter(|replica| replica.log.is_offline().is_none());
         let Some((Role::Leader(leading), log)) = replica.map(|replica| (&mut replica.role, &replica.log)) else {
             return stream.on_answer(id, None, request.session, SessionAnswer::NotYet);

@@ -8,9 +8,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use cluster::peer::replica::{DataHead, EntryWriter, LeaderFrame};
-use model::PartitionId;
+use model::{Monotonic, PartitionId};
 use net::peer_frame;
-use net::stream::{Unsent, WriteHalf};
+use net::stream::{TcpFigures, Unsent, WriteHalf};
 use smallvec::SmallVec;
 use storage::log::{Log, ReadDone};
 
@@ -25,7 +25,7 @@ type DiskChunk = (PartitionId, u32, ReadDone);
 
 /// Sends for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
-    let mut entries = EntryWriter::default();
+    let (mut entries, mut segments) = (EntryWriter::default(), CountedSegments::default());
     while !stream.is_over.get() {
         stream.until_frame_is_due(&leaders.cx.rt).await;
         // Yield, so that batches that other tasks are about to append go into the same write.
@@ -34,8 +34,33 @@ pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut 
             tracing::info!("replication to broker {} ended: {error}", stream.broker.0);
             stream.end();
         }
+        segments.count_if_due(&leaders, &stream, &writer);
     }
     writer.shutdown();
+}
+
+/// The kernel's figures of a stream, as far as the shard's metrics have them.
+#[derive(Default)]
+struct CountedSegments {
+    at: Monotonic,
+    sent: u32,
+    retransmitted: u32,
+}
+
+impl CountedSegments {
+    fn count_if_due(&mut self, leaders: &Leaders, stream: &StreamToFollower, writer: &WriteHalf) {
+        let now = leaders.cx.rt.now();
+        if now.since(self.at) < limits::HOUSEKEEPING_INTERVAL {
+            return;
+        }
+        let Some(link) = leaders.cx.metrics.links.to(stream.broker) else { return };
+        let TcpFigures { sent_segments, retransmitted_segments, .. } = writer.tcp_figures();
+        link.sent_segments.add(sent_segments.wrapping_sub(self.sent).into());
+        // This figure falls when a retransmission turns out to have been needless.
+        let lost = retransmitted_segments.wrapping_sub(self.retransmitted).cast_signed().max(0).cast_unsigned();
+        link.retransmitted_segments.add(lost.into());
+        *self = CountedSegments { at: now, sent: sent_segments, retransmitted: self.retransmitted.wrapping_add(lost) };
+    }
 }
 
 impl Leaders {

@@ -19,6 +19,7 @@ use runtime::local::Notify;
 use storage::log::ReadDone;
 
 use super::send_window::{InFlight, SendWindow};
+use super::traffic::Traffic;
 use crate::Map;
 
 pub(crate) struct StreamToFollower {
@@ -31,6 +32,7 @@ pub(crate) struct StreamToFollower {
     pub(crate) travelling_chunks: usize,
     serves_reads: bool,
     pub(crate) state: RefCell<State>,
+    pub(crate) traffic: Traffic,
     /// Wakes the sender: there is something to send, or the stream has ended.
     pub(crate) wake_sender: Notify,
     /// Wakes the task that reads from the disk: a follower needs records, the previous chunk was sent, or the stream
@@ -138,6 +140,7 @@ impl StreamToFollower {
             travelling_chunks: round_trip.div_duration_f32(limits::ROUND_TRIP_PER_CHUNK) as usize,
             serves_reads,
             state: RefCell::default(),
+            traffic: Traffic::default(),
             wake_sender: Notify::default(),
             wake_disk_reader: Notify::default(),
             wake_receiver: Notify::default(),
@@ -287,6 +290,7 @@ impl StreamToFollower {
         let acked = progress.on_ack(flushed_end_offset);
         let was_full = state.disk_chunk.is_some() || self.window.borrow().room(state.in_flight) == 0;
         state.in_flight -= acked;
+        self.traffic.on_acked(acked.bytes);
         self.acked.notify();
         if is_behind && state.make_ready(id) || was_full {
             self.wake_sender.notify();

@@ -29,6 +29,7 @@ struct Row {
     down: bool,
     role: Option<&'static str>,
     draining: Option<bool>,
+    demoted: Option<bool>,
     leaders: usize,
     replicas: usize,
     out_of_sync: usize,
@@ -42,7 +43,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let survey = Survey::take(client)?;
     let (voters, stored) = (survey.voters(client)?, survey.stored(client, |_| true));
     // An earlier build has no balancer.
-    let draining = survey.controller.and_then(|_| survey::balance(client).ok()).map(|report| report.draining);
+    let balance = survey.controller.and_then(|_| survey::balance(client).ok());
     let row = |broker: &Broker| {
         let (id, stored) = (broker.id, stored.get(&broker.id));
         let held = || survey.partitions.iter().filter(|partition| partition.replicas.contains(&id));
@@ -54,7 +55,8 @@ pub(crate) fn run(args: &Args) -> Outcome {
                 true => "voter",
                 false => "observer",
             }),
-            draining: draining.as_ref().map(|draining| draining.iter().any(|broker| broker.0 == id)),
+            draining: balance.as_ref().map(|it| it.draining.iter().any(|broker| broker.0 == id)),
+            demoted: balance.as_ref().map(|it| it.demoted.iter().any(|broker| broker.0 == id)),
             leaders: held().filter(|partition| partition.leader == Some(id)).count(),
             replicas: held().count(),
             out_of_sync: held().filter(|partition| partition.behind().any(|broker| *broker == id)).count(),
@@ -80,6 +82,7 @@ impl fmt::Display for Listing {
             }
             .to_owned();
             state.extend((row.draining == Some(true)).then_some(", draining"));
+            state.extend((row.demoted == Some(true)).then_some(", demoted"));
             state.extend(row.failed_directories.iter().map(|path| format!(", {path} has failed")));
             let [leaders, replicas, behind] = [row.leaders, row.replicas, row.out_of_sync].map(|it| it.to_string());
             let [stored, free] = [row.stored_bytes, row.free_bytes].map(|bytes| or_dash(bytes.map(size)));

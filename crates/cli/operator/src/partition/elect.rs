@@ -96,7 +96,7 @@ pub(crate) fn hold<'a>(
             let why = match ResponseError::try_from_code(it.error_code) {
                 Some(ResponseError::ElectionNotNeeded) => None,
                 Some(ResponseError::PreferredLeaderNotAvailable) => {
-                    Some("failed: the preferred leader is down or not in sync".to_owned())
+                    Some("failed: the preferred leader is down, demoted or not in sync".to_owned())
                 }
                 _ => check("failed", it.error_code, it.error_message.as_ref()).err().map(|why| why.to_string()),
             };

@@ -225,4 +225,8 @@ pub enum Reason {
     LongestLog = 65,
     /// Leaders of tiered partitions leave brokers that have no store, or another one.
     WithoutStore = 80,
+    /// Leaders cannot reach their followers, which take over.
+    CutOff = 90,
+    /// Leaders leave brokers that an operator has demoted.
+    Demoted = 91,
 }

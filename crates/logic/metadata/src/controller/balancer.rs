@@ -21,13 +21,13 @@ mod scale;
 mod settings;
 mod sites;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::{BrokerId, Monotonic, level};
 
 use super::succession::{self, Policy};
-use super::{ConfigAlteration, Liveness, Rules, elections, reassign};
+use super::{ConfigAlteration, Rules, Standings, elections, reassign};
 use crate::change::{Change, PartitionChange, Reason};
 use crate::image::{ACTIVE_SITE, Image, PLACEMENT, Partition};
 use crate::limits;
@@ -79,7 +79,7 @@ impl Balancer {
         &mut self,
         image: &Image,
         rules: &Rules,
-        liveness: &Liveness,
+        standings: &Standings,
         now: Monotonic,
     ) -> Option<Situation> {
         self.absent_since.retain(|broker, _| image.brokers().contains_key(broker) && !image.lives(*broker));
@@ -90,7 +90,7 @@ impl Balancer {
         if image.level() < level::BALANCE || (!have_reported && now.since(self.began) < rules.session) {
             return None;
         }
-        let circumstances = self.circumstances(image, rules, liveness, now);
+        let circumstances = self.circumstances(image, rules, standings, now);
         let is_recent = |plan: &&Plan| now.since(plan.made_at) < circumstances.settings.interval;
         if self.is_planning || self.plan.as_ref().filter(is_recent).is_some_and(|it| it.assumed == circumstances) {
             return None;
@@ -116,19 +116,19 @@ impl Balancer {
 
     /// Begins the planned moves that their brokers have room for. A move that no longer fits is dropped, and so are
     /// these moves if the changes are not committed: the next plan has whatever is still needed.
-    pub fn begin_moves(&mut self, image: &Image, rules: &Rules, liveness: &Liveness, now: Monotonic) -> Vec<Change> {
+    pub fn begin_moves(&mut self, image: &Image, rules: &Rules, standings: &Standings, now: Monotonic) -> Vec<Change> {
         if self.is_planning || self.plan.as_ref().is_none_or(|plan| plan.moves.is_empty()) {
             return Vec::new();
         }
-        let circumstances = self.circumstances(image, rules, liveness, now);
+        let circumstances = self.circumstances(image, rules, standings, now);
         let Some(plan) = self.plan.as_mut().filter(|plan| plan.assumed == circumstances) else { return Vec::new() };
-        let (mut copies, mut begun) = (copies(image), Vec::new());
+        let (mut copies, mut begun, held) = (copies(image), Vec::new(), standings.held(image, now));
         plan.moves.retain(|planned| {
             let is_full = |broker| copies.get(broker).is_some_and(|n| *n >= circumstances.settings.copies_per_broker);
             if begun.len() == BEGUN_AT_ONCE_MAX || planned.added().any(is_full) {
                 return true;
             }
-            if let Some(change) = begin(image, planned, rules) {
+            if let Some(change) = begin(image, planned, &held, rules) {
                 planned.added().for_each(|broker| *copies.entry(*broker).or_default() += 1);
                 begun.push(change);
             }
@@ -137,17 +137,17 @@ impl Balancer {
         succession::changes(begun, Reason::Planned)
     }
 
-    pub fn describe(&self, image: &Image, rules: &Rules, liveness: &Liveness, now: Monotonic) -> BalanceReport {
-        let circumstances = self.circumstances(image, rules, liveness, now);
+    pub fn describe(&self, image: &Image, rules: &Rules, standings: &Standings, now: Monotonic) -> BalanceReport {
+        let circumstances = self.circumstances(image, rules, standings, now);
         BalanceReport::of(image, &circumstances, self.plan.as_ref().filter(|plan| plan.assumed == circumstances))
     }
 
-    fn circumstances(&self, image: &Image, rules: &Rules, liveness: &Liveness, now: Monotonic) -> Circumstances {
+    fn circumstances(&self, image: &Image, rules: &Rules, standings: &Standings, now: Monotonic) -> Circumstances {
         let settings = rules.balancer.under(image);
         let state = |id: BrokerId| match self.absent_since.get(&id).zip(settings.absence) {
             _ if image.is_draining(id) => BrokerState::Draining,
             _ if image.lives(id) && image.lacks_store(id) && image.has_tiered_topics() => BrokerState::Absent,
-            _ if image.lives(id) && liveness.has_disk(id, now) && self.loads.has_reported(id) => BrokerState::Steady,
+            _ if image.lives(id) && standings.has_disk(id, now) && self.loads.has_reported(id) => BrokerState::Steady,
             Some((since, absence)) if !image.lives(id) && now.since(*since) >= absence => BrokerState::Lost,
             _ => BrokerState::Absent,
         };
@@ -171,7 +171,7 @@ pub fn copies(image: &Image) -> BTreeMap<BrokerId, usize> {
     copies
 }
 
-fn begin(image: &Image, planned: &Move, rules: &Rules) -> Option<PartitionChange> {
+fn begin(image: &Image, planned: &Move, held: &BTreeSet<BrokerId>, rules: &Rules) -> Option<PartitionChange> {
     let topic = image.topic(planned.partition.topic_id)?;
     let before = topic.partition(planned.partition.partition)?;
     if before.target() != &planned.from[..] || !(planned.goal.is_required() || layout::is_settled(before)) {
@@ -179,7 +179,7 @@ fn begin(image: &Image, planned: &Move, rules: &Rules) -> Option<PartitionChange
     }
     let policy = Policy::of(&topic.configs, rules);
     let mut after = reassign::retarget(image, topic, before, &planned.to, policy)?;
-    if matches!(planned.goal, Goal::Leaders | Goal::Placement) {
+    if planned.goal == Goal::Placement || planned.goal == Goal::Leaders && !held.contains(&planned.to[0]) {
         // At once: the return to preferred leaders would come later, and for up to a thousand at a time.
         let reordered = Partition { partition_epoch: before.partition_epoch, ..after };
         after = elections::prefer(image, &reordered, policy)

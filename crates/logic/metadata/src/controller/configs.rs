@@ -17,7 +17,7 @@ use super::transactions_topic::FIXED;
 use super::{CLUSTER_WIDE, ConfigCheck, Decision, Rules, duplicates};
 use super::{drain, group_configs, tier_configs};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
-use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
+use crate::image::{ACTIVE_SITE, Configs, DEMOTED, Image, PLACEMENT, Placement};
 
 /// The broker settings that clients may change from [`level::CONNECTION_LIMITS`] on.
 pub const CONNECTION_LIMITS: [&str; 3] =
@@ -27,6 +27,7 @@ pub const CONNECTION_LIMITS: [&str; 3] =
 fn changeable_since(name: &str) -> u32 {
     match name {
         "replica.lag.slow.ms" => level::SLOW_FOLLOWERS,
+        DEMOTED => level::DEMOTION,
         _ if CONNECTION_LIMITS.contains(&name) => level::CONNECTION_LIMITS,
         _ => level::FIRST,
     }

@@ -11,17 +11,16 @@ use model::{BrokerId, ReplicationDefaults, level};
 
 use super::offsets_topic;
 use crate::change::{ConfigChange, ConfigOwner};
-use crate::image::{Configs, DRAINING, Image, Partition, is_true};
+use crate::image::{Configs, DEMOTED, DRAINING, Image, Partition, is_true};
 
 /// Checks a change of brokers' configs. `begun` has the drains that the same request has begun already.
 pub(super) fn check(image: &Image, change: &ConfigChange, begun: &mut Vec<BrokerId>) -> Result<(), String> {
-    let Some(value) = change.configs.iter().find(|it| it.name == DRAINING).and_then(|it| it.value.as_ref()) else {
-        return Ok(());
-    };
+    let value = |name| change.configs.iter().find(|it| it.name == name).and_then(|it| it.value.as_ref());
     let Some(ConfigOwner::Broker(id)) = change.owner else {
-        return Err(format!("{DRAINING} can be set only for a single broker"));
+        let misplaced = [DRAINING, DEMOTED].into_iter().find(|name| value(*name).is_some());
+        return misplaced.map_or(Ok(()), |name| Err(format!("{name} can be set only for a single broker")));
     };
-    if is_true(value) {
+    if value(DRAINING).is_some_and(|value| is_true(value)) {
         let obstacles = obstacles(image, BrokerId(id), begun);
         if !obstacles.is_empty() {
             return Err(format!("Broker {id} cannot be drained: {}.", obstacles.join("; ")));

@@ -1,5 +1,5 @@
 //! Elections that do not follow from a broker's failure: those that an operator requests (KIP-460), and those that move
-//! leadership back to preferred leaders or away from draining brokers.
+//! leadership back to preferred leaders or away from draining and demoted brokers.
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a preferred leader is elected only if it is in sync; an unclean election is held only where there is
@@ -130,8 +130,8 @@ pub(super) fn prefer(image: &Image, before: &Partition, policy: Policy) -> Optio
 }
 
 /// Moves leadership back to preferred leaders that lead too few of their partitions. One call moves at most
-/// `BALANCED_AT_ONCE_MAX` partitions, and leaves the rest to later calls.
-pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
+/// `BALANCED_AT_ONCE_MAX` partitions, and leaves the rest to later calls. `held` brokers get none.
+pub fn balance(image: &Image, held: &BTreeSet<BrokerId>, rules: &Rules) -> Vec<Change> {
     let busy = busy_brokers(image);
     let mut by_preferred: BTreeMap<BrokerId, (usize, Vec<PartitionChange>)> = Default::default();
     for topic in image.topics() {
@@ -145,7 +145,7 @@ pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
     // The balancer's plan is even only if the preferred leaders do lead.
     let percent_max = if rules.balancer.under(image).mode == Some(Mode::On) { 0 } else { IMBALANCE_PERCENT_MAX };
     by_preferred.retain(|preferred, (count, movable)| {
-        let is_welcome = !busy.contains(preferred) && !image.is_draining(*preferred);
+        let is_welcome = !busy.contains(preferred) && !held.contains(preferred) && !image.is_draining(*preferred);
         is_welcome && movable.len() * 100 > *count * percent_max
     });
     let moved = by_preferred.into_values().flat_map(|(_, movable)| movable).take(BALANCED_AT_ONCE_MAX).collect();
@@ -154,6 +154,11 @@ pub fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
 
 pub(super) fn relieve_draining(image: &Image, rules: &Rules) -> Vec<Change> {
     relieve(image, rules, image.topics(), |broker| image.is_draining(broker), Reason::Draining)
+}
+
+/// A demoted broker leads only while no other replica is in sync.
+pub fn relieve_demoted(image: &Image, rules: &Rules) -> Vec<Change> {
+    relieve(image, rules, image.topics(), |broker| image.is_demoted(broker), Reason::Demoted)
 }
 
 /// Moves leadership from unfit brokers to the first other replica that is in sync, as far as one round allows.

@@ -2,31 +2,26 @@
 //!
 //! *Which core*: metadata. Pure: the time is passed in.
 //! *Invariants*: a new controller waits for a full session timeout before it fences a silent broker. Only the previous
-//! controller may be fenced earlier: its timeout runs from its last message before the election.
-//! *Not here*: what follows when a broker is silent (`brokers`), brokers that refuse connections (`refusals`).
+//! controller may be fenced earlier: its timeout runs from its last message before the election. Time in which the
+//! controller heard no majority counts against nobody.
+//! *Not here*: what follows when a broker is silent (`brokers`), brokers that refuse connections (`refusals`), brokers
+//! that answer but are sick (`standing`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{BrokerId, Monotonic, PartitionId};
+use model::{BrokerId, Monotonic};
 
 use super::Refusals;
 use crate::image::{Broker, Image};
-
-/// How long a broker is barred from joining an ISR after it last reported a failing disk. Spans several heartbeats.
-const HAND_OVER_COUNTS: Duration = Duration::from_secs(1);
+use crate::limits::PEER_BACKOFF_MAX;
 
 #[derive(Clone, Debug)]
 pub struct Liveness {
     session: Duration,
     listening_since: Monotonic,
     heard: BTreeMap<BrokerId, Heard>,
-    /// When a broker last asked for a hand-over because its disk does not work.
-    handed_over: BTreeMap<BrokerId, Monotonic>,
-    /// The same for single replicas, and when those that no longer count were last removed.
-    replicas_handed_over: BTreeMap<(BrokerId, PartitionId), Monotonic>,
-    swept: Monotonic,
     /// The previous controller, and when this node last heard from it.
     predecessor: Option<(BrokerId, Monotonic)>,
 }
@@ -41,15 +36,7 @@ struct Heard {
 impl Liveness {
     /// Creates the state of a new controller. Session timeouts run from `now`.
     pub fn new(session: Duration, now: Monotonic) -> Liveness {
-        Liveness {
-            session,
-            listening_since: now,
-            heard: BTreeMap::new(),
-            handed_over: BTreeMap::new(),
-            replicas_handed_over: BTreeMap::new(),
-            swept: now,
-            predecessor: None,
-        }
+        Liveness { session, listening_since: now, heard: BTreeMap::new(), predecessor: None }
     }
 
     /// Makes the previous controller's session timeout run from its last message, not from the start of this term.
@@ -63,31 +50,10 @@ impl Liveness {
         self.heard.insert(broker, Heard { at: now, applied });
     }
 
-    /// Records that the broker's disk is failing. The broker repeats the report with each heartbeat until the disk
-    /// recovers.
-    pub fn on_hand_over(&mut self, broker: BrokerId, now: Monotonic) {
-        self.handed_over.insert(broker, now);
-    }
-
-    /// False if the broker has recently reported a failing disk. Its replicas may look caught up nevertheless, as long
-    /// as there is nothing to write.
-    pub fn has_disk(&self, broker: BrokerId, now: Monotonic) -> bool {
-        self.handed_over.get(&broker).is_none_or(|at| now.since(*at) >= HAND_OVER_COUNTS)
-    }
-
-    /// As [`Liveness::on_hand_over`], for the replicas of one data directory.
-    pub fn on_replicas_handed_over(&mut self, broker: BrokerId, partitions: &[PartitionId], now: Monotonic) {
-        if now.since(self.swept) >= HAND_OVER_COUNTS {
-            self.replicas_handed_over.retain(|_, at| now.since(*at) < HAND_OVER_COUNTS);
-            self.swept = now;
-        }
-        self.replicas_handed_over.extend(partitions.iter().map(|id| ((broker, *id), now)));
-    }
-
-    /// As [`Liveness::has_disk`], for one replica of the broker.
-    pub fn has_disk_for(&self, broker: BrokerId, id: PartitionId, now: Monotonic) -> bool {
-        let handed_over = self.replicas_handed_over.get(&(broker, id));
-        self.has_disk(broker, now) && handed_over.is_none_or(|at| now.since(*at) >= HAND_OVER_COUNTS)
+    /// The controller has heard no majority until `at`. All sessions begin anew, once brokers have had time to connect.
+    pub fn on_deaf_until(&mut self, at: Monotonic) {
+        self.listening_since = self.listening_since.max(at.after(PEER_BACKOFF_MAX));
+        self.predecessor.take_if(|(_, heard_at)| *heard_at < at);
     }
 
     /// Returns the unfenced brokers whose session has timed out or whose process has exited.
@@ -151,13 +117,16 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_counts_as_working_once_its_broker_stops_reporting_failures() {
-        let mut liveness = Liveness::new(SESSION, at(0));
-        assert!(liveness.has_disk(BrokerId(1), at(1)));
-        liveness.on_hand_over(BrokerId(1), at(100));
-        liveness.on_hand_over(BrokerId(1), at(350));
-        assert!(!liveness.has_disk(BrokerId(1), at(1_349)) && liveness.has_disk(BrokerId(2), at(350)));
-        assert!(liveness.has_disk(BrokerId(1), at(1_350)));
+    fn time_in_which_the_controller_was_deaf_counts_against_nobody() {
+        let image = register_and_unfence(image_of(3), 3);
+        let mut liveness = Liveness::new(SESSION, at(10_000)).after(Some((BrokerId(2), at(5_000))));
+        liveness.on_deaf_until(at(9_900));
+        let expired = |ms| liveness.expired(&image, &Refusals::default(), at(ms)).len();
+        assert_eq!([10_000, 12_899, 12_900].map(expired), [0, 0, 3]);
+
+        let mut liveness = Liveness::new(SESSION, at(60_000)).after(Some((BrokerId(2), at(58_500))));
+        liveness.on_deaf_until(at(9_900));
+        assert_eq!(liveness.expired(&image, &Refusals::default(), at(60_500)), [BrokerId(2)], "that was long ago");
     }
 
     #[test]

@@ -74,9 +74,9 @@ impl Policy {
         Policy { unclean: chosen.map_or(Unclean::None, Unclean::Chosen), ..self }
     }
 
-    /// Whether the broker could serve all records as the leader.
+    /// Whether the broker is not demoted, and could serve all records as the leader.
     pub(super) fn suits(self, image: &Image, broker: BrokerId) -> bool {
-        !(self.is_tiered && image.lacks_store(broker))
+        !(image.is_demoted(broker) || self.is_tiered && image.lacks_store(broker))
     }
 
     /// How many replicas must be in sync for acks=-1 if the partition has this many.

@@ -54,7 +54,13 @@ pub(super) fn beat(
 ) -> Decision<Result<HeartbeatReply, IncarnationError>> {
     let broker = BrokerId(broker);
     let epoch = image.brokers().get(&broker).map_or(BrokerEpoch(0), |broker| broker.epoch);
-    let beat = crate::request::Heartbeat { broker, epoch, wants_to_leave, applied: image.version() };
+    let beat = crate::request::Heartbeat {
+        broker,
+        epoch,
+        wants_to_leave,
+        applied: image.version(),
+        stalled_followers: Vec::new(),
+    };
     heartbeat(image, &beat, image.version(), &rules())
 }
 
@@ -221,7 +227,7 @@ impl Cluster {
                 let request = ConfigAlteration { target: ConfigTarget::Topic(name), operations: vec![operation] };
                 self.conclude(&alter_configs(&self.image, &[request], &rules).changes);
             }
-            _ => self.conclude(&balance(&self.image, &rules)),
+            _ => self.conclude(&balance(&self.image, &Default::default(), &rules)),
         }
     }
 

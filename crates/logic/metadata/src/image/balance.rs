@@ -12,6 +12,8 @@ use super::{Image, Topic};
 
 /// The config of a single broker that asks for its replicas to be moved away.
 pub const DRAINING: &str = "broker.draining";
+/// The config of a single broker that asks for its leaderships to be moved away.
+pub const DEMOTED: &str = "broker.demoted";
 /// A feature whose level is the newest metadata level of the build that created the cluster.
 pub(super) const CREATED_FEATURE: &str = "chronik.created";
 
@@ -66,7 +68,16 @@ impl Image {
 
     /// Whether the broker is being emptied. It gets no new replicas.
     pub fn is_draining(&self, broker: BrokerId) -> bool {
-        self.broker_configs(Some(broker)).and_then(|configs| configs.get(DRAINING)).is_some_and(|value| is_true(value))
+        self.is_set_for(broker, DRAINING)
+    }
+
+    /// Whether the broker leads only where no other replica can. It keeps its replicas.
+    pub fn is_demoted(&self, broker: BrokerId) -> bool {
+        self.is_set_for(broker, DEMOTED)
+    }
+
+    fn is_set_for(&self, broker: BrokerId, name: &str) -> bool {
+        self.broker_configs(Some(broker)).and_then(|configs| configs.get(name)).is_some_and(|value| is_true(value))
     }
 
     /// Whether an operator has assigned replicas since the last broker was added, and since the balancer's mode was set.

@@ -87,7 +87,13 @@ impl Rig {
         };
         self.apply(&register_broker(&self.image, &request, &self.rules).changes);
         let (broker, applied) = (BrokerId(broker), self.image.version());
-        let beat = Heartbeat { broker, epoch: self.image.brokers()[&broker].epoch, wants_to_leave: false, applied };
+        let beat = Heartbeat {
+            broker,
+            epoch: self.image.brokers()[&broker].epoch,
+            wants_to_leave: false,
+            applied,
+            stalled_followers: Vec::new(),
+        };
         self.apply(&heartbeat(&self.image, &beat, applied, &self.rules).changes);
         self.balancer.on_load(broker, &LoadReport::default(), self.now);
     }
@@ -178,18 +184,18 @@ impl Rig {
 
     fn tick(&mut self) {
         self.now = self.now.after(TICK);
-        let (liveness, rules) = (self.liveness(), self.rules);
+        let (standings, rules) = (self.standings(), self.rules);
         if Duration::from_nanos(self.now.0).as_millis().is_multiple_of(INTERVAL.as_millis()) {
             self.report(INTERVAL);
-            self.apply(&balance(&self.image, &rules));
+            self.apply(&balance(&self.image, &Default::default(), &rules));
             self.catch_up(self.partitions().map(|(id, _)| id).collect());
         }
-        if let Some(situation) = self.balancer.situation(&self.image, &rules, &liveness, self.now) {
+        if let Some(situation) = self.balancer.situation(&self.image, &rules, &standings, self.now) {
             let elections = self.balancer.on_plan(plan(&situation), &self.image, &rules);
             self.apply(&elections);
         }
         self.apply(&advance_reassignments(&self.image, &rules));
-        let moves = self.balancer.begin_moves(&self.image, &rules, &liveness, self.now);
+        let moves = self.balancer.begin_moves(&self.image, &rules, &standings, self.now);
         self.apply(&moves);
         assert!(copies(&self.image).values().all(|count| *count <= rules.balancer.copies_per_broker));
         let moving = self.image.moving().map(|(topic, partition, _)| PartitionId { topic_id: topic.id, partition });
@@ -238,12 +244,12 @@ impl Rig {
         }
     }
 
-    fn liveness(&self) -> Liveness {
-        Liveness::new(self.rules.session, self.now)
+    fn standings(&self) -> Standings {
+        Standings::new(&self.rules)
     }
 
     pub(super) fn describe(&self) -> BalanceReport {
-        self.balancer.describe(&self.image, &self.rules, &self.liveness(), self.now)
+        self.balancer.describe(&self.image, &self.rules, &self.standings(), self.now)
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = (PartitionId, &Partition)> {

@@ -94,6 +94,12 @@ impl ReplicaStatus<'_> {
         self.0.others.iter().map(move |replica| self.0.progress(replica, log_end))
     }
 
+    /// The synchronous replicas on other brokers that are live, and should therefore have a stream.
+    pub fn live_followers(&self) -> impl Iterator<Item = BrokerId> {
+        let live = self.0.others.iter().filter(|it| it.live_as.is_some() && !it.mode.is_asynchronous());
+        live.map(|replica| replica.broker)
+    }
+
     pub fn isr(&self) -> impl Iterator<Item = BrokerId> {
         let others = self.0.others.iter().filter(|replica| replica.is_member).map(|replica| replica.broker);
         std::iter::once(self.0.me.broker).chain(others)
@@ -102,7 +108,7 @@ impl ReplicaStatus<'_> {
     /// Why a replica is not caught up; `None`: it is.
     pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
         let replica = self.other(broker)?;
-        let lag = replica.why_not_caught_up(&view(&self.0.log_ends, self.0.lag_limits, offsets, now));
+        let lag = replica.why_not_caught_up(&view(&self.0.log_ends, self.0.lag_limits, self.0.deaf_at, offsets, now));
         lag.or((!replica.is_caught_up && replica.pace.is_slow).then_some(Lag::Slow))
     }
 

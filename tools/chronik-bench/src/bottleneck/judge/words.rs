@@ -13,8 +13,8 @@ use crate::bottleneck::facts::{
     BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, RunOutcome, ThreadUsage, UnmeasuredReason,
 };
 
-/// Returns the evidence that every verdict shows: the busiest broker, the slowest leader, the load generator, and
-/// replicas that were out of sync.
+/// Returns the evidence that every verdict shows: the busiest broker, the slowest leader, the load generator,
+/// replicas that were out of sync, and links that delay writes.
 pub(super) fn general_evidence(facts: &RunMeasurements) -> impl Iterator<Item = String> {
     let busiest = max_by_f64(&facts.brokers, |broker| broker.process.busiest_thread().1.runnable_share());
     let leaders = facts.brokers.iter().filter(|broker| broker.produced_mb_per_s > 0.0);
@@ -26,7 +26,8 @@ pub(super) fn general_evidence(facts: &RunMeasurements) -> impl Iterator<Item = 
         facts.generator.as_ref().map(describe_generator),
         (out_of_sync > 0).then(|| format!("A replica was out of sync in {}.", count(out_of_sync, "partition"))),
     ];
-    lines.into_iter().flatten()
+    let links = facts.brokers.iter().flat_map(|broker| &broker.link_troubles).take(3).map(|what| format!("{what}."));
+    lines.into_iter().flatten().chain(Vec::from_iter(links))
 }
 
 /// Returns the headline for a run in which no rule found a suspect, with a hint at what to try next.

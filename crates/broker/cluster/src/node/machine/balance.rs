@@ -16,7 +16,7 @@ impl Machine {
         let term = self.controller_term?;
         self.sync_controller_state(now);
         let (rules, state) = (self.rules(), &mut self.controller_state);
-        Some((term, state.balancer.situation(&self.proposed, &rules, &state.liveness, now)?))
+        Some((term, state.balancer.situation(&self.proposed, &rules, &self.standings, now)?))
     }
 
     pub(in crate::node) fn on_plan(&mut self, term: u64, plan: Plan, now: Monotonic) {
@@ -31,7 +31,7 @@ impl Machine {
 
     pub(super) fn begin_planned_moves(&mut self, now: Monotonic) {
         let (rules, state) = (self.rules(), &mut self.controller_state);
-        let moves = state.balancer.begin_moves(&self.proposed, &rules, &state.liveness, now);
+        let moves = state.balancer.begin_moves(&self.proposed, &rules, &self.standings, now);
         let _ = self.propose_all(&moves);
     }
 }

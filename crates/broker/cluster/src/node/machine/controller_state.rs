@@ -1,5 +1,5 @@
-//! The controller's background work: fencing brokers that are silent or have exited, and moving leadership back to
-//! preferred leaders.
+//! The controller's background work: fencing brokers that are silent or have exited, and moving leadership away
+//! from sick brokers and back to preferred leaders.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: what the controller knows about the liveness of brokers and members is not inherited: it is collected
@@ -13,24 +13,33 @@ use metadata::change::{Action, Change};
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
     Liveness, MembersError, advance_reassignments, approach_voter_goal, balance, compact_offsets_topic, end_adoptions,
-    fence_brokers, raise_level_if_due, recompute_leaders, relieve_storeless,
+    fence_brokers, raise_level_if_due, recompute_leaders, relieve_cut_off, relieve_demoted, relieve_storeless,
 };
 use metadata::image::{Image, Member};
 use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
+use model::standing::Standing;
 use model::{Monotonic, level};
 
-use super::Machine;
+use super::{ELECTION_TICKS, Machine};
+use crate::node::TICK;
 
 /// The leader keeps the entries that a slow member still needs, until the member has been silent for this long. After
 /// that, the member gets a snapshot when it returns.
 const MEMBER_SILENCE_MAX: Duration = Duration::from_secs(5);
+const DEAF_AFTER: Duration = TICK.saturating_mul(ELECTION_TICKS as u32);
+const ELECTION_TIME_MAX: Duration = DEAF_AFTER.saturating_mul(2);
+const LONE_VOTER_DEAF_MAX: Duration = Duration::from_secs(10);
+/// How often the controller looks for leaders that are cut off or demoted. While there are any, it visits every partition.
+const RELIEF_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The active controller's in-memory state. Empty before this node's first term as the controller.
 pub(super) struct ControllerState {
     term: u64,
     pub(super) liveness: Liveness,
     pub(super) balancer: Balancer,
+    began: Monotonic,
     balanced: Monotonic,
+    relieved: Monotonic,
     members: BTreeMap<u64, MemberHeard>,
 }
 
@@ -48,34 +57,36 @@ impl Default for ControllerState {
 
 impl ControllerState {
     fn new(term: u64, liveness: Liveness, now: Monotonic) -> ControllerState {
-        ControllerState { term, liveness, balancer: Balancer::new(now), balanced: now, members: BTreeMap::new() }
-    }
-
-    pub(super) fn liveness(&self) -> &Liveness {
-        &self.liveness
-    }
-
-    /// Requests that a broker sends about itself show that it is alive.
-    pub(super) fn on_request(&mut self, request: &Request, image: &Image, now: Monotonic) {
-        match request {
-            Request::RegisterBroker(RegisterBroker { registration }) => {
-                self.liveness.on_heard(registration.broker, 0, now)
-            }
-            Request::Heartbeat(Heartbeat { broker, epoch, applied, .. })
-                if image.brokers().get(broker).is_some_and(|registered| registered.epoch == *epoch) =>
-            {
-                self.liveness.on_heard(*broker, *applied, now);
-            }
-            Request::AlterConfigs(alter) => self.balancer.on_configs(&alter.resources),
-            Request::ReportLoad(report) => self.balancer.on_load(report.broker, &report.load, now),
-            Request::HandOver(HandOver { broker, .. }) => self.liveness.on_hand_over(*broker, now),
-            Request::HandOverReplicas(it) => self.liveness.on_replicas_handed_over(it.broker, &it.partitions, now),
-            _ => {}
-        }
+        let (balancer, members) = (Balancer::new(now), BTreeMap::new());
+        ControllerState { term, liveness, balancer, began: now, balanced: now, relieved: now, members }
     }
 }
 
 impl Machine {
+    /// Takes what a broker's request says about that broker.
+    pub(super) fn on_request(&mut self, request: &Request, now: Monotonic) {
+        let ControllerState { liveness, balancer, .. } = &mut self.controller_state;
+        match request {
+            Request::RegisterBroker(RegisterBroker { registration }) => liveness.on_heard(registration.broker, 0, now),
+            Request::Heartbeat(Heartbeat { broker, epoch, applied, stalled_followers, .. })
+                if self.proposed.brokers().get(broker).is_some_and(|registered| registered.epoch == *epoch) =>
+            {
+                liveness.on_heard(*broker, *applied, now);
+                self.standings.on_stalls_reported(*broker, stalled_followers, now);
+            }
+            Request::AlterConfigs(alter) => balancer.on_configs(&alter.resources),
+            Request::ReportLoad(report) => balancer.on_load(report.broker, &report.load, now),
+            Request::HandOver(HandOver { broker, .. }) => self.standings.on_disk_reported(*broker, now),
+            Request::HandOverReplicas(it) => self.standings.on_replicas_reported(it.broker, &it.partitions, now),
+            _ => {}
+        }
+    }
+
+    /// The brokers that have failed lately. Only the controller's view counts.
+    pub(in crate::node) fn standings(&self, now: Monotonic) -> Vec<Standing> {
+        self.controller_term.map_or_else(Vec::new, |_| self.standings.describe(&self.image, now))
+    }
+
     /// Advances `proposed` to `image` if it is behind, and initializes the controller state if a new term has begun.
     pub(super) fn sync_controller_state(&mut self, now: Monotonic) {
         if self.proposed.version() < self.image.version() {
@@ -129,6 +140,9 @@ impl Machine {
             return;
         }
         self.sync_controller_state(now);
+        if let Some(at) = self.deaf_until(now).filter(|_| !self.rules.injected.count_deafness) {
+            self.controller_state.liveness.on_deaf_until(at);
+        }
         let mut gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
         // The only member may run standalone, without heartbeats, and no broker could take its place.
         gone.retain(|broker| *broker != self.me.node_id || !self.is_alone());
@@ -148,12 +162,35 @@ impl Machine {
         let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
         let _ = self.propose_all(&advance_reassignments(&self.proposed, &self.rules()));
         let _ = self.propose_all(&relieve_storeless(&self.proposed, &self.rules()));
+        if now.since(self.controller_state.relieved) >= RELIEF_INTERVAL {
+            self.controller_state.relieved = now;
+            let _ = self.propose_all(&relieve_cut_off(&self.proposed, &self.standings, &self.rules(), now));
+            let _ = self.propose_all(&relieve_demoted(&self.proposed, &self.rules()));
+        }
         self.begin_planned_moves(now);
         let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
         if self.rules.balance_interval.as_ref().is_some_and(is_due) {
             self.controller_state.balanced = now;
-            let moves = balance(&self.proposed, &self.rules());
+            let moves = balance(&self.proposed, &self.standings.held(&self.proposed, now), &self.rules());
             let _ = self.propose_all(&moves);
+        }
+    }
+
+    /// When this node was last deaf. As the controller, it is deaf while it hears no majority of the voters, which answer
+    /// each tick. Before its term it was deaf if it heard nobody for longer than a session and an election take.
+    fn deaf_until(&self, now: Monotonic) -> Option<Monotonic> {
+        let ControllerState { began, members, .. } = &self.controller_state;
+        let heard_at = |raft_id: &u64| members.get(raft_id).map_or(*began, |heard| heard.at);
+        let is_heard = |raft_id: &&u64| **raft_id == self.me.raft_id || now.since(heard_at(raft_id)) < DEAF_AFTER;
+        let voters = self.image.voters();
+        if voters.keys().filter(is_heard).count() <= voters.len() / 2 {
+            return Some(now);
+        }
+        // A lone voter is its own majority. If several brokers fall silent at once, it suspects itself for a while.
+        let has_several_others = self.image.live_brokers().filter(|it| it.id != self.me.node_id).nth(1).is_some();
+        match self.anybody_heard.filter(|at| has_several_others && now.since(*at) >= DEAF_AFTER) {
+            Some(at) => Some(now.min(at.after(LONE_VOTER_DEAF_MAX))),
+            None => self.silence_ended,
         }
     }
 
@@ -163,6 +200,10 @@ impl Machine {
     }
 
     pub(super) fn on_member_heard(&mut self, raft_id: u64, now: Monotonic) {
+        if self.anybody_heard.replace(now).is_some_and(|at| now.since(at) >= self.rules.session.max(ELECTION_TIME_MAX))
+        {
+            self.silence_ended = Some(now);
+        }
         let raft = &self.raw.raft;
         if self.controller_term != Some(self.controller_state.term) {
             return;

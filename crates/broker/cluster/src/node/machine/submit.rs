@@ -45,11 +45,12 @@ impl Machine {
             return Err(SubmitError::Busy);
         }
         self.sync_controller_state(now);
-        self.controller_state.on_request(request, &self.proposed, now);
+        self.on_request(request, now);
         let inputs = DecisionInputs {
             image: &self.proposed,
             rules: &self.rules(),
-            liveness: self.controller_state.liveness(),
+            liveness: &self.controller_state.liveness,
+            standings: &self.standings,
             balancer: &self.controller_state.balancer,
             now,
             ids,

@@ -27,7 +27,7 @@ impl Machine {
         self.watch_leadership();
         while self.raw.has_ready() && output.fault.is_none() {
             let ready = self.raw.ready();
-            self.take(ready, &mut output, &mut delta);
+            self.take(ready, &mut output, &mut delta, now);
             self.watch_leadership();
             self.begin_term(now);
         }
@@ -61,7 +61,7 @@ impl Machine {
         output
     }
 
-    fn take(&mut self, mut ready: Ready, output: &mut Output, delta: &mut Delta) {
+    fn take(&mut self, mut ready: Ready, output: &mut Output, delta: &mut Delta, now: Monotonic) {
         output.messages.extend(ready.take_messages());
         output.read_states.extend(ready.take_read_states());
         let (number, jobs_before) = (ready.number(), output.jobs.len());
@@ -98,7 +98,7 @@ impl Machine {
             self.raw.on_persist_ready(number);
         }
         for entry in committed {
-            if let Err(fault) = self.apply(&entry, delta, &mut output.events) {
+            if let Err(fault) = self.apply(&entry, delta, &mut output.events, now) {
                 output.fault = Some(fault);
                 return;
             }
@@ -106,12 +106,22 @@ impl Machine {
         }
     }
 
-    fn apply(&mut self, entry: &Entry, delta: &mut Delta, events: &mut PartitionEvents) -> Result<(), String> {
+    fn apply(
+        &mut self,
+        entry: &Entry,
+        delta: &mut Delta,
+        events: &mut PartitionEvents,
+        now: Monotonic,
+    ) -> Result<(), String> {
         if let Some(change) = change_of(entry).map_err(|error| format!("entry {}: {error}", entry.index))? {
             let (image, step) = self.image.apply(entry.index, &change).map_err(|error| error.to_string())?;
             if self.controller_term.is_some() {
                 report::report(&self.image, &image, &change);
                 events.count(&self.image, &image, &step);
+            }
+            // The entries of earlier terms, such as those that a start replays, have no known age.
+            if self.is_caught_up() {
+                self.standings.on_committed(&self.image, &change, now);
             }
             self.image = Arc::new(image);
             delta.join(step);

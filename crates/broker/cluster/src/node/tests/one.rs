@@ -60,6 +60,10 @@ fn every_metric_of_the_metadata_core_moves() {
             assert_eq!(reading, Reading::Number(0));
             continue;
         }
+        if metric.name == "chronik_broker_failures" {
+            assert_eq!(reading, Reading::Labelled(Vec::new()));
+            continue;
+        }
         let moved = match &reading {
             Reading::Number(value) => *value > 0,
             Reading::Labelled(values) => values.iter().any(|(_, value)| *value > 0),

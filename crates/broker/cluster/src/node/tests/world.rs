@@ -165,7 +165,14 @@ pub(super) fn registration(broker: i32) -> Request {
 
 /// A heartbeat of a broker that has seen its registration.
 pub(super) fn heartbeat(broker: i32, epoch: BrokerEpoch) -> Request {
-    Heartbeat { broker: BrokerId(broker), epoch, wants_to_leave: false, applied: u64::MAX >> 1 }.into()
+    Heartbeat {
+        broker: BrokerId(broker),
+        epoch,
+        wants_to_leave: false,
+        applied: u64::MAX >> 1,
+        stalled_followers: Vec::new(),
+    }
+    .into()
 }
 
 pub(super) fn create(names: impl IntoIterator<Item = String>) -> Request {

@@ -21,6 +21,8 @@ pub struct BalanceReport {
     #[serde(default, with = "Since::<9>")]
     pub is_held: Option<bool>,
     pub draining: Vec<BrokerId>,
+    #[serde(default, with = "crate::request::wire::Since::<13>")]
+    pub demoted: Vec<BrokerId>,
     /// True until there is a plan for the present brokers and settings. The lists are empty meanwhile.
     pub is_planning: bool,
     /// Moves that have not begun yet, and the bytes that they will copy.
@@ -75,6 +77,7 @@ impl BalanceReport {
             restrained: restraint(image, circumstances),
             is_held: Some(circumstances.is_held),
             draining: image.brokers().keys().copied().filter(|broker| image.is_draining(*broker)).collect(),
+            demoted: image.brokers().keys().copied().filter(|broker| image.is_demoted(*broker)).collect(),
             is_planning: plan.is_none() && image.level() >= level::BALANCE && image.brokers().len() > 1,
             move_count: moves.len() as u64,
             move_bytes: bytes(moves),

@@ -67,7 +67,13 @@ impl Cluster {
 
     fn unfence(&mut self, broker: BrokerId) {
         let applied = self.image.version();
-        let beat = Heartbeat { broker, epoch: self.image.brokers()[&broker].epoch, wants_to_leave: false, applied };
+        let beat = Heartbeat {
+            broker,
+            epoch: self.image.brokers()[&broker].epoch,
+            wants_to_leave: false,
+            applied,
+            stalled_followers: Vec::new(),
+        };
         self.take(heartbeat(&self.image, &beat, 0, &rules())).unwrap();
         self.promote();
     }

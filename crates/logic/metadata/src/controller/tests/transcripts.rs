@@ -82,7 +82,7 @@ impl Stage {
                 self.conclude(Decision { outcome: String::new(), changes })
             }
             "balance" => {
-                let changes = balance(&self.image, &rules());
+                let changes = balance(&self.image, &Default::default(), &rules());
                 self.conclude(Decision { outcome: String::new(), changes })
             }
             "create" => self.create(&items),
@@ -129,8 +129,13 @@ impl Stage {
         let mut words = rest.split(' ');
         let broker = BrokerId(words.next().unwrap().parse().unwrap());
         let epoch = self.image.brokers().get(&broker).map_or(BrokerEpoch(0), |broker| broker.epoch);
-        let mut beat =
-            crate::request::Heartbeat { broker, epoch, wants_to_leave: false, applied: self.image.version() };
+        let mut beat = crate::request::Heartbeat {
+            broker,
+            epoch,
+            wants_to_leave: false,
+            applied: self.image.version(),
+            stalled_followers: Vec::new(),
+        };
         let mut known_everywhere = self.image.version();
         while let Some(word) = words.next() {
             let mut number = || words.next().unwrap().parse::<u64>().unwrap();

@@ -1,0 +1,74 @@
+use super::super::tests::{image_of, register_and_unfence, rules};
+use super::*;
+
+const ONE: BrokerId = BrokerId(1);
+
+fn at(ms: u64) -> Monotonic {
+    Monotonic(ms * 1_000_000)
+}
+
+fn cluster() -> (Image, Standings) {
+    let rules = Rules { balance_interval: Some(Duration::from_secs(10)), ..rules() };
+    (register_and_unfence(image_of(3), 3), Standings::new(&rules))
+}
+
+/// The broker fails, and is back 20 s later. Returns its hold in seconds.
+fn flap((image, standings): &mut (Image, Standings), broker: BrokerId, failure: Failure, seconds: u64) -> u64 {
+    standings.expire(image, at(seconds * 1000));
+    standings.on_failed(broker, failure, at(seconds * 1000));
+    let back = at((seconds + 20) * 1000);
+    standings.on_back(broker, back);
+    let standing = standings.describe(image, back).into_iter().find(|it| it.broker == broker);
+    standing.and_then(|it| it.held_for).map_or(0, |time| time.as_secs())
+}
+
+#[test]
+fn the_hold_doubles_up_to_five_minutes_and_ends_with_ten_sound_ones() {
+    let cluster = &mut cluster();
+    let holds = Vec::from_iter((0..40).map(|number| flap(cluster, ONE, Failure::Down, 45 * number)));
+    assert_eq!((&holds[..7], holds[39]), (&[0, 30, 60, 120, 240, 300, 300][..], 300));
+    assert_eq!(flap(cluster, ONE, Failure::Down, 45 * 39 + 20 + 600), 0);
+}
+
+#[test]
+fn a_leader_that_was_cut_off_is_held_from_its_first_failure_on() {
+    assert_eq!(flap(&mut cluster(), ONE, Failure::CutOff, 0), 10, "20 of its 30 s have passed");
+}
+
+#[test]
+fn a_quick_crash_loop_counts_as_several_failures() {
+    let (image, mut standings) = cluster();
+    (0..6).for_each(|number| standings.on_failed(ONE, Failure::Down, at(2_000 * number)));
+    assert_eq!(standings.describe(&image, at(10_000))[0].failures, 2);
+}
+
+#[test]
+fn no_broker_is_held_while_most_would_be() {
+    let cluster = &mut cluster();
+    let holds =
+        [1, 1, 2, 2].into_iter().zip([0, 6, 0, 6]).map(|(id, at)| flap(cluster, BrokerId(id), Failure::Down, at));
+    assert_eq!(Vec::from_iter(holds), [0, 30, 0, 0]);
+    assert_eq!(cluster.1.held(&cluster.0, at(26_000)), BTreeSet::new());
+}
+
+#[test]
+fn a_disk_counts_as_working_once_its_broker_stops_reporting_failures() {
+    let (_, mut standings) = cluster();
+    assert!(standings.has_disk(ONE, at(1)));
+    standings.on_disk_reported(ONE, at(100));
+    standings.on_disk_reported(ONE, at(350));
+    assert!(!standings.has_disk(ONE, at(1_349)) && standings.has_disk(BrokerId(2), at(350)));
+    assert!(standings.has_disk(ONE, at(1_350)));
+}
+
+#[test]
+fn a_stall_counts_only_for_the_time_in_which_the_controller_hears_of_it() {
+    let (_, mut standings) = cluster();
+    let mut is_confirmed = |ms| {
+        standings.on_stalls_reported(ONE, &[BrokerId(2)], at(ms));
+        !standings.confirmed_stalls(at(ms)).is_empty()
+    };
+    let before_and_after_a_gap = (0..=2_500).step_by(250).chain((7_000..10_000).step_by(250));
+    assert!(!before_and_after_a_gap.into_iter().any(&mut is_confirmed));
+    assert!(is_confirmed(10_000));
+}
