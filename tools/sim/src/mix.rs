@@ -261,6 +261,16 @@ impl Mix {
             // A slip may take one copy away.
             mix.min_insync_replicas = 2;
         }
+        if mix.has(Feature::Cluster) && !mix.has(Feature::LoneFault) && constraints.aim.is_none() {
+            let slip = match seed % 23 {
+                0..4 => Some(Slip::SickBrokers),
+                4 => Some(Slip::FlappingLink),
+                5..7 => Some(Slip::NetworkGap),
+                _ => None,
+            };
+            mix.slips.splice(..0, slip.filter(|_| constraints.slips.is_empty()));
+            mix.strikes.extend(seed.is_multiple_of(5).then_some(Strike::DropLarge));
+        }
         if mix.has(Feature::Tiering) {
             mix.draw_tiering(tiering_dice, import_dice);
         }
@@ -431,6 +441,7 @@ fn may_fork(features: &BTreeSet<Feature>) -> bool {
 
 fn draw_slips(dice: &mut SmallRng, features: &BTreeSet<Feature>, forced: &[Slip]) -> Vec<Slip> {
     let mut slips = Slip::value_variants().to_vec();
+    slips.retain(|slip| !Slip::OF_NETWORK.contains(slip));
     slips.retain(|slip| *slip != Slip::MissingDisk || features.contains(&Feature::SeveralDirectories));
     slips.retain(|slip| slip.needs().is_none_or(|feature| features.contains(&feature)));
     slips.retain(|slip| *slip != Slip::HiddenRestore || may_fork(features));

@@ -55,6 +55,8 @@ pub(crate) enum Strike {
     HideNames,
     /// Packets from one machine to another are lost, and sent again.
     Lose,
+    /// Large packets to and from a broker are dropped, for long enough that its connections time out.
+    DropLarge,
     /// Packets from one machine to another are delayed.
     Delay,
     Reset,
@@ -321,6 +323,7 @@ impl Nemesis {
             Strike::CutSites => self.cut_all(world, self.between_sites()),
             Strike::HideNames => self.hide_names(world),
             Strike::Lose => self.lose(world),
+            Strike::DropLarge => self.drop_large(world, victim),
             Strike::Delay => self.delay(world),
             Strike::Reset => self.reset(world),
             Strike::Stall => stall(world, victim),

@@ -13,6 +13,7 @@ mod full_disks;
 mod lossy_queue;
 mod own_topic;
 mod rehearsal;
+mod sick;
 mod stale_leader;
 mod topics;
 mod voters;
@@ -63,9 +64,18 @@ pub(crate) enum Slip {
     LossyQueue,
     /// A leader loses the controller, but still reaches a share group's members and coordinator.
     Firewall,
+    /// A minority of the brokers keep a fault of their network.
+    SickBrokers,
+    /// A broker loses its network again and again.
+    FlappingLink,
+    /// The whole network is away for some seconds.
+    NetworkGap,
 }
 
 impl Slip {
+    /// These need no careless operator, so other runs of a cluster have them too.
+    pub(crate) const OF_NETWORK: [Slip; 3] = [Slip::SickBrokers, Slip::FlappingLink, Slip::NetworkGap];
+
     pub(crate) fn needs(self) -> Option<Feature> {
         match self {
             Slip::StaleLeader | Slip::Rehearsal => Some(Feature::Tiering),
@@ -134,6 +144,9 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::LossyQueue => operator.lose_queued_records()?,
             Slip::Firewall => operator.block_controller()?,
             Slip::FullDisks => operator.let_disks_fill()?,
+            Slip::SickBrokers => operator.keep_brokers_sick()?,
+            Slip::FlappingLink => operator.flap_a_link()?,
+            Slip::NetworkGap => operator.blink()?,
         }
         if operator.run.audit.is_forked() {
             return Ok(());

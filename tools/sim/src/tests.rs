@@ -13,6 +13,7 @@ mod producers;
 mod queues;
 mod repair;
 mod replication;
+mod sick_brokers;
 mod sites;
 mod slow_followers;
 mod tails;

@@ -32,6 +32,15 @@ bugs! {
     "keep-leading-without-disk": broker.keep_leading_without_disk,
         Aim { features: &[Cluster, LoneFault, TinySegments], strikes: &[LongFillDisk], tune: as_drawn },
         [Availability];
+    "keep-cut-off-leader": broker.keep_cut_off_leader,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: with_sick_brokers },
+        [Availability];
+    "forget-failures": broker.forget_failures,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: with_a_flapping_link },
+        [Availability];
+    "count-deafness": broker.count_deafness,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: with_a_gap_in_the_network },
+        [Availability];
     "refill-drained-brokers": broker.refill_drained_brokers,
         Aim { features: &[Cluster, Balance], strikes: &[Kill], tune: with_time_to_recover },
         [OneHistory, Balanced];

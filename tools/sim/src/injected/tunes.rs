@@ -452,3 +452,21 @@ pub(super) fn losing_queued_records(mix: &mut Mix) {
     (mix.slips, mix.faults_ms, mix.strike_pause_ms) = (vec![Slip::LossyQueue], 3_000, 4_000);
     (mix.shards, mix.records.plain_producers, mix.records.pause_ms_max) = (1..=1, 0, 1_000);
 }
+
+/// The slip comes before any other fault, and the clients do little.
+fn with_only(mix: &mut Mix, slip: Slip) {
+    (mix.slips, mix.faults_ms, mix.strike_pause_ms) = (vec![slip], 3_000, 4_000);
+    (mix.records.consumers, mix.records.pause_ms_max) = (0, 1_000);
+}
+
+pub(super) fn with_sick_brokers(mix: &mut Mix) {
+    with_only(mix, Slip::SickBrokers);
+}
+
+pub(super) fn with_a_flapping_link(mix: &mut Mix) {
+    with_only(mix, Slip::FlappingLink);
+}
+
+pub(super) fn with_a_gap_in_the_network(mix: &mut Mix) {
+    with_only(mix, Slip::NetworkGap);
+}

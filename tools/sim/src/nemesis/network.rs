@@ -142,6 +142,16 @@ impl Nemesis {
         }
     }
 
+    pub(super) fn drop_large(&mut self, world: &mut World, victim: MachineId) {
+        let until_ns = world.now_ns() + world.dice.random_range(LONG_CUT_NS);
+        world.log("nemesis", format_args!("drops large packets of {} until {} ms", world.name(victim), until_ns / MS));
+        let others = self.victims.iter().copied().filter(|other| *other != victim);
+        for (from, to) in others.flat_map(|other| [(victim, other), (other, victim)]) {
+            world.net.drop_large(world.ip(from), world.ip(to));
+            self.mends.push((until_ns, Mend::Heal(from, to)));
+        }
+    }
+
     pub(super) fn lose(&mut self, world: &mut World) {
         let Some((from, to)) = self.pair(world) else { return };
         let until_ns = world.now_ns() + world.dice.random_range(MS..=8000 * MS);
