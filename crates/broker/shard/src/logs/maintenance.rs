@@ -20,7 +20,7 @@ use crate::replicas::LocalReplica;
 
 /// How long [`Logs::complete_files`] waits, and how often it checks.
 const COMPLETION_WAIT: Duration = Duration::from_secs(30);
-const COMPLETION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+pub(super) const COMPLETION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// What saving a log's state costs in the drive's budget. A save replaces a few small files.
 const STATE_SAVE_COST_BYTES: usize = 8 * OPERATION_BYTES;
 /// How often a step that waits for the drive's budget checks whether it holds up other work.

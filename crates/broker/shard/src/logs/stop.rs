@@ -12,7 +12,7 @@ use futures_util::stream::{self, StreamExt};
 use model::{Monotonic, PartitionId};
 
 use super::Logs;
-use super::maintenance::claim_drive_budget;
+use super::maintenance::{COMPLETION_CHECK_INTERVAL, claim_drive_budget};
 use crate::log_dir::LogDir;
 
 /// How long a stopping shard may spend on saving the state of its logs. The next start scans the ends of the logs that
@@ -55,6 +55,11 @@ impl Logs {
 
     /// Saves the state of a log, so that the next start need not read the log. Begins no step after `until`.
     async fn save_log_state(&self, dir: &LogDir, id: PartitionId, until: Monotonic) {
+        // A log plans nothing while a step is in flight, so the stop would take it for saved.
+        let is_busy = || self.replicas.table().get(id).is_some_and(|replica| replica.log.is_in_maintenance());
+        while is_busy() && self.cx.rt.now() < until {
+            self.cx.rt.sleep(COMPLETION_CHECK_INTERVAL).await;
+        }
         let next = |closing: bool| {
             if self.cx.rt.now() >= until {
                 return None;

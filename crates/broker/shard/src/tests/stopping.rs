@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::disk::sim_block_on;
+use storage::disk::{SimDiskOptions, sim_block_on};
 use storage::drive::Work;
 
 use super::rig::{Rig, id};
@@ -17,6 +17,21 @@ fn a_shard_may_begin_to_stop_just_before_a_checkpoint() {
         rig.pass(Duration::from_nanos(checkpoint - 50_000 * step - rig.now_ns()));
         rig.stop(Duration::MAX);
     }
+}
+
+#[test]
+fn a_stop_saves_the_state_of_a_log_that_is_in_maintenance() {
+    let mut were_busy = 0;
+    for records in 1..20 {
+        let slow_folders = SimDiskOptions { sync_dir_ns: 20_000_000..=20_000_000, ..SimDiskOptions::default() };
+        let rig = Rig::on_disk(1, slow_folders);
+        rig.create_topic(1, 1, 1 << 20);
+        (0..records).for_each(|_| rig.produce(0, 300_000));
+        were_busy += usize::from(rig.shard.replicas.table().get(id(0)).unwrap().log.is_in_maintenance());
+        rig.stop(Duration::from_secs(10));
+        assert_eq!(rig.shard.replicas.table().get(id(0)).unwrap().log.recovery_point(), records);
+    }
+    assert!(were_busy > 0);
 }
 
 #[test]
