@@ -103,7 +103,7 @@ fn restart(it: &Operator, cluster: &mut Cluster) {
     assert!(cluster[3].stop(LIMIT).success());
     it.shows("broker wait 1 --until stoppable --max-wait 0", 1, "t-0: 1 replicas would be left");
     it.ends("broker wait 3 --until ready --max-wait 0", 1, "is not ready");
-    it.ends("partition elect t-0", 3, "down or not in sync");
+    it.ends("partition elect t-0", 3, "down, demoted or not in sync");
     it.ends("broker dirs", 3, "broker 3 has not listed");
     cluster.launch_only(&[3]);
     it.ends("broker wait 3 --until ready", 0, "is ready");

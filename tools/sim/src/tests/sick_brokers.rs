@@ -45,6 +45,19 @@ fn followers_take_over_from_a_leader_whose_large_packets_are_dropped() {
 }
 
 #[test]
+fn a_deposed_leader_does_not_hold_up_the_first_writes_of_its_successor() {
+    let (mut cluster, [controller, sound, sick]) = cluster(6);
+    [controller, sound].into_iter().for_each(|other| drop_large(&cluster, sick, other));
+    assert_eq!(cluster.produce(sick, 0, &LARGE, LEADER), Ok(1));
+    cluster.until("another broker leads", |it| it.leader(0) == Some(sound));
+    // By now the former leader has truncated its log, and lacks nothing.
+    cluster.pass(3 * SECOND);
+    let begun_ns = cluster.now_ns();
+    assert_eq!(cluster.produce(sound, 0, &LARGE, ALL), Ok(1));
+    assert!(cluster.now_ns() - begun_ns < SECOND);
+}
+
+#[test]
 fn a_leader_drops_a_follower_that_gets_no_large_packets_and_keeps_leading() {
     let (mut cluster, [controller, follower, leader]) = cluster(2);
     drop_large(&cluster, leader, follower);

@@ -14,6 +14,7 @@ use model::standing::{Failure, Standing};
 use model::{BrokerId, Monotonic, PartitionId};
 
 use super::Rules;
+use super::succession::Policy;
 use crate::change::{Action, Change, PartitionChange, Reason};
 use crate::image::Image;
 
@@ -23,6 +24,9 @@ const REPORT_COUNTS: Duration = Duration::from_secs(1);
 const STALL_CONFIRMED_AFTER: Duration = Duration::from_secs(3);
 /// One failure often takes several changes of the metadata. Those within this time count once.
 const SAME_FAILURE_WITHIN: Duration = Duration::from_secs(5);
+/// A leader that was cut off has all records of its successor, and so looks caught up until the first write. If it joined
+/// the ISR at once, that write would wait for it once more.
+const REJOINS_AFTER: Duration = Duration::from_secs(10);
 
 /// Holds are multiples of `leader.imbalance.check.interval.seconds`, or of this time if that is longer.
 const ROUND_MAX: Duration = Duration::from_secs(10);
@@ -168,8 +172,20 @@ impl Standings {
         !self.brokers.get(&broker).and_then(|it| it.disk_reported).is_some_and(|at| counts(at, now))
     }
 
+    /// Whether a replica that has caught up may join the ISR.
+    pub fn may_join(&self, image: &Image, rules: &Rules, broker: BrokerId, id: PartitionId, now: Monotonic) -> bool {
+        let record = self.brokers.get(&broker).and_then(|it| it.record);
+        let cut_off_at = record.filter(|it| it.latest == Failure::CutOff).and_then(|it| it.sound_since);
+        let is_needed = || {
+            let (Some(topic), Some(partition)) = (image.topic(id.topic_id), image.partition(id)) else { return true };
+            partition.isr.len() < Policy::of(&topic.configs, rules).minimum(partition.established().len())
+        };
+        self.has_disk_for(broker, id, now)
+            && (cut_off_at.is_none_or(|at| now.since(at) >= REJOINS_AFTER) || is_needed())
+    }
+
     /// Whether the disk of one replica works.
-    pub fn has_disk_for(&self, broker: BrokerId, id: PartitionId, now: Monotonic) -> bool {
+    pub(super) fn has_disk_for(&self, broker: BrokerId, id: PartitionId, now: Monotonic) -> bool {
         let reported = self.brokers.get(&broker).and_then(|it| it.replicas_reported.get(&id));
         self.has_disk(broker, now) && !reported.is_some_and(|at| counts(*at, now))
     }

@@ -1,3 +1,5 @@
+//! Tests of the standings: how long a broker is held, and why.
+
 use super::super::tests::{image_of, register_and_unfence, rules};
 use super::*;
 
