@@ -72,7 +72,7 @@ pub use directories::{MissingLog, can_do_without, hand_over_replicas, release_re
 pub use elections::elect_leaders;
 pub use elections::{ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, balance, relieve_demoted};
 pub use hand_over::{hand_over, relieve_cut_off};
-pub use isr::alter_isr;
+pub use isr::{Admission, alter_isr};
 pub use liveness::Liveness;
 pub use lost::{report_lost_replicas, step_down};
 pub use members::{Applicant, Claim, MembersError, check_member, join, unregister_broker};

@@ -45,6 +45,22 @@ fn followers_take_over_from_a_leader_whose_large_packets_are_dropped() {
 }
 
 #[test]
+fn followers_take_over_although_the_leaders_own_proposals_break_its_heartbeats() {
+    const PARTITIONS: i32 = 100;
+    for seed in 1..=4 {
+        let mut cluster = Cluster::ready(seed, &[1, 1, 1]);
+        let [controller, sound, sick] = cluster.controller_and_others();
+        cluster.create_topic(PARTITIONS, &[sick, sound, controller], &[("min.insync.replicas", "2")]);
+        (0..PARTITIONS).for_each(|partition| cluster.produce_batch(sick, partition, 1));
+        [controller, sound].into_iter().for_each(|other| drop_large(&cluster, sick, other));
+        let begun_ns = cluster.now_ns();
+        let _unanswered = Vec::from_iter((0..PARTITIONS).map(|it| cluster.begin_produce(sick, it, &[&LARGE], ALL)));
+        cluster.until("others lead", |it| (0..PARTITIONS).all(|index| it.leader(index).is_some_and(|id| id != sick)));
+        assert!(cluster.now_ns() - begun_ns < 12 * SECOND);
+    }
+}
+
+#[test]
 fn a_deposed_leader_does_not_hold_up_the_first_writes_of_its_successor() {
     let (mut cluster, [controller, sound, sick]) = cluster(6);
     [controller, sound].into_iter().for_each(|other| drop_large(&cluster, sick, other));

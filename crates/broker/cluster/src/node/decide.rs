@@ -95,8 +95,8 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             heartbeat(image, beat, liveness.known_everywhere(image), rules).map(Reply::Heartbeat)
         }
         Request::AlterIsr(AlterIsr { broker, epoch, proposals }) => {
-            let may_join = |member, id| standings.may_join(image, rules, member, id, now);
-            alter_isr(image, *broker, *epoch, proposals, may_join, rules).map(Reply::AlterIsr)
+            let admission = |member, id| standings.admission(member, id, now);
+            alter_isr(image, *broker, *epoch, proposals, admission, rules).map(Reply::AlterIsr)
         }
         Request::CommitTiers(CommitTiers { broker, epoch, commits }) => {
             commit_tiers(image, *broker, *epoch, commits).map(Reply::CommitTiers)

@@ -17,14 +17,22 @@ use super::{Decision, IncarnationError, Rules};
 use crate::change::Reason;
 use crate::image::{BrokerList, Image, Partition};
 
-/// Handles one broker's ISR proposals, and combines the accepted ones into one change. `may_join` returns false for a
-/// broker that must stay out of the ISR for a reason that its registration does not show, such as a failing disk.
+/// Whether a replica that has caught up may join the ISR, as far as its broker's registration does not show it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    Granted,
+    /// Only if the other members are too few for acks=-1. Otherwise the rest of the proposal is accepted without it.
+    IfNeeded,
+    Refused,
+}
+
+/// Handles one broker's ISR proposals, and combines the accepted ones into one change.
 pub fn alter_isr(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,
     proposals: &[IsrProposal],
-    may_join: impl Fn(BrokerId, PartitionId) -> bool,
+    admission: impl Fn(BrokerId, PartitionId) -> Admission,
     rules: &Rules,
 ) -> Decision<Result<Vec<IsrAnswer>, IncarnationError>> {
     if let Err(error) = incarnation(image, broker, epoch) {
@@ -38,13 +46,12 @@ pub fn alter_isr(
         if let Some(refusal) = refusal(image, broker, before, proposal) {
             return refusal;
         }
-        let mut members = proposal.isr.iter().map(|member| member.broker);
-        if !members.all(|member| before.isr.contains(&member) || may_join(member, id)) {
-            return IsrAnswer::Refused;
-        }
-        let is_named = |id: &BrokerId| proposal.isr.iter().any(|member| member.broker == *id);
-        let members = before.replicas.iter().copied().filter(|id| is_named(id) && !before.asynchronous.contains(id));
         let policy = Policy::of(&topic.configs, rules);
+        let Some(named) = admitted(before, proposal, |member| admission(member, id), policy) else {
+            return IsrAnswer::Refused;
+        };
+        let is_named = |id: &BrokerId| named.contains(id);
+        let members = before.replicas.iter().copied().filter(|id| is_named(id) && !before.asynchronous.contains(id));
         let mut after = succession::successor(before, members.collect(), before.leader, policy);
         after.copying.retain(|id| !is_named(id));
         let answer = IsrAnswer::Committed(after.partition_epoch);
@@ -54,6 +61,28 @@ pub fn alter_isr(
     let answers = answers.collect();
     let changed = accepted.iter().map(|(id, after)| succession::change(id.topic_id, id.partition, after)).collect();
     Decision { outcome: Ok(answers), changes: succession::changes(changed, Reason::Proposed) }
+}
+
+/// The replicas of the proposal that are accepted; `None` if the proposal is refused.
+fn admitted(
+    before: &Partition,
+    proposal: &IsrProposal,
+    admission: impl Fn(BrokerId) -> Admission,
+    policy: Policy,
+) -> Option<BrokerList> {
+    let named: BrokerList = proposal.isr.iter().map(|member| member.broker).collect();
+    let admission = |id: &BrokerId| if before.isr.contains(id) { Admission::Granted } else { admission(*id) };
+    if named.iter().any(|id| admission(id) == Admission::Refused) {
+        return None;
+    }
+    let granted: BrokerList = named.iter().copied().filter(|id| admission(id) == Admission::Granted).collect();
+    let synchronous = granted.iter().filter(|id| !before.asynchronous.contains(id)).count();
+    if granted == named || synchronous < policy.minimum(before.established().len()) {
+        return Some(named);
+    }
+    // After a commit the leader would propose the same again at once, whereas it waits after a refusal.
+    let is_unchanged = granted.len() == before.isr.len() && granted.iter().all(|id| before.isr.contains(id));
+    (!is_unchanged).then_some(granted)
 }
 
 /// Returns the reason to reject a proposal, if there is one.

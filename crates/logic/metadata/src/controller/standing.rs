@@ -13,8 +13,7 @@ use std::time::Duration;
 use model::standing::{Failure, Standing};
 use model::{BrokerId, Monotonic, PartitionId};
 
-use super::Rules;
-use super::succession::Policy;
+use super::{Admission, Rules};
 use crate::change::{Action, Change, PartitionChange, Reason};
 use crate::image::Image;
 
@@ -22,6 +21,8 @@ use crate::image::Image;
 const REPORT_COUNTS: Duration = Duration::from_secs(1);
 /// A leader must report a stall for this long. After a gap in the whole network, its streams are back sooner.
 const STALL_CONFIRMED_AFTER: Duration = Duration::from_secs(3);
+/// Reports of a stall may be this far apart. The fault that stalls a leader's streams may break its heartbeats too.
+const STALL_REPORTS_APART_MAX: Duration = Duration::from_secs(5);
 /// One failure often takes several changes of the metadata. Those within this time count once.
 const SAME_FAILURE_WITHIN: Duration = Duration::from_secs(5);
 /// A leader that was cut off has all records of its successor, and so looks caught up until the first write. If it joined
@@ -100,8 +101,13 @@ impl Standings {
     /// A heartbeat of `leader` has named the followers that it cannot replicate to.
     pub fn on_stalls_reported(&mut self, leader: BrokerId, followers: &[BrokerId], now: Monotonic) {
         let stalls = &mut self.brokers.entry(leader).or_default().stalls;
-        let first = |follower| stalls.get(follower).filter(|(_, latest)| counts(*latest, now)).map_or(now, |it| it.0);
+        let first = |follower| stalls.get(follower).map_or(now, |(first, _)| *first);
         *stalls = followers.iter().map(|follower| (*follower, (first(follower), now))).collect();
+    }
+
+    /// The controller hears no majority, or its term has just begun. The whole network may have been away.
+    pub fn forget_stalls(&mut self) {
+        self.brokers.values_mut().for_each(|evidence| evidence.stalls.clear());
     }
 
     /// Counts the failures that a committed change shows. `before` is the image without it.
@@ -156,7 +162,9 @@ impl Standings {
         self.brokers.retain(|broker, _| image.brokers().contains_key(broker));
         for (broker, evidence) in &mut self.brokers {
             evidence.replicas_reported.retain(|_, at| counts(*at, now));
-            evidence.stalls.retain(|_, (_, latest)| counts(*latest, now));
+            evidence
+                .stalls
+                .retain(|_, (_, latest)| image.lives(*broker) && now.since(*latest) < STALL_REPORTS_APART_MAX);
             // A member that has installed a snapshot has not seen the broker return.
             if let Some(record) = evidence.record.as_mut().filter(|_| image.lives(*broker)) {
                 record.sound_since.get_or_insert(now);
@@ -173,15 +181,13 @@ impl Standings {
     }
 
     /// Whether a replica that has caught up may join the ISR.
-    pub fn may_join(&self, image: &Image, rules: &Rules, broker: BrokerId, id: PartitionId, now: Monotonic) -> bool {
+    pub fn admission(&self, broker: BrokerId, id: PartitionId, now: Monotonic) -> Admission {
         let record = self.brokers.get(&broker).and_then(|it| it.record);
-        let cut_off_at = record.filter(|it| it.latest == Failure::CutOff).and_then(|it| it.sound_since);
-        let is_needed = || {
-            let (Some(topic), Some(partition)) = (image.topic(id.topic_id), image.partition(id)) else { return true };
-            partition.isr.len() < Policy::of(&topic.configs, rules).minimum(partition.established().len())
-        };
-        self.has_disk_for(broker, id, now)
-            && (cut_off_at.is_none_or(|at| now.since(at) >= REJOINS_AFTER) || is_needed())
+        match record.filter(|it| it.latest == Failure::CutOff).and_then(|it| it.sound_since) {
+            _ if !self.has_disk_for(broker, id, now) => Admission::Refused,
+            Some(cut_off_at) if now.since(cut_off_at) < REJOINS_AFTER => Admission::IfNeeded,
+            Some(_) | None => Admission::Granted,
+        }
     }
 
     /// Whether the disk of one replica works.

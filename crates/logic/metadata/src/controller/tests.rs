@@ -290,7 +290,7 @@ impl Cluster {
             leader,
             epoch_of(&leader),
             &[proposal.clone(), proposal.clone()],
-            |_, _| true,
+            |_, _| Admission::Granted,
             &rules(),
         );
         let answers = decision.outcome.clone().unwrap();

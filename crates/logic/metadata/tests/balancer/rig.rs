@@ -221,7 +221,8 @@ impl Rig {
             }
         }
         for (leader, proposals) in proposals {
-            let decision = alter_isr(&self.image, leader, epoch_of(leader), &proposals, |_, _| true, &self.rules);
+            let decision =
+                alter_isr(&self.image, leader, epoch_of(leader), &proposals, |_, _| Admission::Granted, &self.rules);
             assert!(decision.outcome.unwrap().iter().all(|answer| matches!(answer, IsrAnswer::Committed(_))));
             self.apply(&decision.changes);
         }

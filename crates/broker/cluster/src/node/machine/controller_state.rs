@@ -97,6 +97,7 @@ impl Machine {
             let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.me.node_id);
             self.controller_state =
                 ControllerState::new(term, Liveness::new(self.rules.session, now).after(predecessor), now);
+            self.standings.forget_stalls();
             let changes = recompute_leaders(&self.proposed, &self.rules());
             // If raft does not accept these changes now, they are proposed again when a broker is next registered,
             // fenced or unfenced.
@@ -142,6 +143,9 @@ impl Machine {
         self.sync_controller_state(now);
         if let Some(at) = self.deaf_until(now).filter(|_| !self.rules.injected.count_deafness) {
             self.controller_state.liveness.on_deaf_until(at);
+            if at == now {
+                self.standings.forget_stalls();
+            }
         }
         let mut gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
         // The only member may run standalone, without heartbeats, and no broker could take its place.

@@ -64,13 +64,14 @@ fn a_disk_counts_as_working_once_its_broker_stops_reporting_failures() {
 }
 
 #[test]
-fn a_stall_counts_only_for_the_time_in_which_the_controller_hears_of_it() {
-    let (_, mut standings) = cluster();
-    let mut is_confirmed = |ms| {
+fn a_stall_counts_across_gaps_in_the_heartbeats_unless_the_controller_was_deaf() {
+    let (image, mut standings) = cluster();
+    let mut is_confirmed = |ms, was_deaf: bool| {
+        was_deaf.then(|| standings.forget_stalls());
+        standings.expire(&image, at(ms));
         standings.on_stalls_reported(ONE, &[BrokerId(2)], at(ms));
         !standings.confirmed_stalls(at(ms)).is_empty()
     };
-    let before_and_after_a_gap = (0..=2_500).step_by(250).chain((7_000..10_000).step_by(250));
-    assert!(!before_and_after_a_gap.into_iter().any(&mut is_confirmed));
-    assert!(is_confirmed(10_000));
+    let reports = [(0, false), (2_500, false), (7_000, true), (9_500, false), (12_000, false), (17_000, false)];
+    assert_eq!(reports.map(|(ms, was_deaf)| is_confirmed(ms, was_deaf)), [false, false, false, false, true, false]);
 }

@@ -22,14 +22,14 @@ use crate::image::{Delta, Image};
 #[test]
 fn controller_decisions_match_the_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/testdata/controller");
-    let stage = || Stage { image: Image::empty("cluster", []), next_id: 1, without_disk: None, memory_bytes: u64::MAX };
+    let stage = || Stage { image: Image::empty("cluster", []), next_id: 1, barred: None, memory_bytes: u64::MAX };
     ::transcripts::check(&folder, 4, stage, Stage::perform);
 }
 
 struct Stage {
     image: Image,
     next_id: u64,
-    without_disk: Option<BrokerId>,
+    barred: Option<(BrokerId, Admission)>,
     memory_bytes: u64,
 }
 
@@ -64,8 +64,9 @@ impl Stage {
                 self.memory_bytes = rest.parse::<u64>().unwrap() << 20;
                 String::new()
             }
-            "without_disk" => {
-                self.without_disk = rest.parse().ok().map(BrokerId);
+            "without_disk" | "cut_off" => {
+                let admission = if verb == "cut_off" { Admission::IfNeeded } else { Admission::Refused };
+                self.barred = rest.parse().ok().map(|broker| (BrokerId(broker), admission));
                 String::new()
             }
             "isr" => self.alter_isr(&items),
@@ -221,8 +222,8 @@ impl Stage {
         let leader = member(items[0]);
         let proposals: Vec<IsrProposal> = items[1..].iter().map(proposal).collect();
         let epoch = leader.broker_epoch.unwrap_or(BrokerEpoch(0));
-        let may_join = |broker, _| self.without_disk != Some(broker);
-        let decision = alter_isr(&self.image, leader.broker, epoch, &proposals, may_join, &rules());
+        let admission = |broker, _| self.barred.filter(|it| it.0 == broker).map_or(Admission::Granted, |it| it.1);
+        let decision = alter_isr(&self.image, leader.broker, epoch, &proposals, admission, &rules());
         self.conclude(decision.map(|result| match result {
             Ok(answers) => answers.iter().map(|answer| format!("{answer:?}\n")).collect(),
             Err(error) => format!("{error:?}: {error}\n"),
