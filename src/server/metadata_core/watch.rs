@@ -45,6 +45,7 @@ impl BlockedShards {
             let health = MetadataHealth {
                 stalls: node.disk_stalls_for(limits::DISK_STALL_FOR_CLIENTS_MAX),
                 others_may_elect: node.others_may_elect(),
+                is_outdated: node.is_outdated(),
             };
             let blocks = async {
                 for _ in 0..limits::DISK_TROUBLE_MAX.as_millis() / limits::DISK_CHECK_INTERVAL.as_millis() {

@@ -109,15 +109,24 @@ impl Broker {
     /// Redirecting starts once the broker has been without a controller for long enough that the other brokers, if they
     /// have a controller, have taken over its leaderships. It is limited in time because clients that keep coming back
     /// have found no better broker. Returns `None` if a controller is known or was lost only recently, or if too few
-    /// other brokers run to have one.
+    /// other brokers run to have one. While the metadata is known to be outdated, a better broker exists, so there is no
+    /// limit.
     pub(crate) fn redirects_until(&self) -> Option<Monotonic> {
-        if !self.shard.cx.view.health.get().others_may_elect {
+        if self.is_outdated() {
+            return Some(Monotonic(u64::MAX));
+        } else if !self.shard.cx.view.health.get().others_may_elect {
             return None;
         }
         // The controller fences this broker after one session timeout. The extra half timeout covers the case where the
         // controller was also cut off and had to be replaced first.
         let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
         self.shard.cx.view.controller_lost_for(time).map(|since| since.after(limits::REDIRECT_TIME))
+    }
+
+    /// Whether the controller has newer metadata, which does not arrive here. It may name other leaders.
+    #[inline]
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.shard.cx.view.health.get().is_outdated
     }
 
     /// Whether no other site can take the partition over, and this site seems to be whole. Its leader then goes on while

@@ -274,6 +274,8 @@ pub struct MetadataHealth {
     pub stalls: bool,
     /// The other brokers may be a majority, and so may elect leaders without this broker.
     pub others_may_elect: bool,
+    /// The controller has newer metadata, which does not arrive here.
+    pub is_outdated: bool,
 }
 
 /// See [`MetadataRequest::CompactionTurn`].

@@ -61,6 +61,26 @@ fn followers_take_over_although_the_leaders_own_proposals_break_its_heartbeats()
 }
 
 #[test]
+fn a_leader_that_cannot_learn_of_its_successor_stops_confirming_records() {
+    const PARTITIONS: i32 = 100;
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    let [controller, sound, sick] = cluster.controller_and_others();
+    cluster.create_topic(PARTITIONS, &[sick, sound, controller], &[("min.insync.replicas", "2")]);
+    (0..PARTITIONS).for_each(|partition| cluster.produce_batch(sick, partition, 1));
+    [controller, sound].into_iter().for_each(|other| drop_large(&cluster, sick, other));
+    assert_eq!(cluster.produce(sick, 0, &LARGE, LEADER), Ok(1));
+    cluster.until("another broker leads", |it| it.leader(0).is_some_and(|id| id != sick));
+    cluster.pass(6 * SECOND);
+    let image = cluster.image_of(sick).expect("it runs");
+    assert!(image.leader_counts().contains_key(&model::BrokerId(sick)), "the change is too large to arrive");
+    assert!(cluster.produce(sick, 0, b"lost", LEADER).is_err());
+
+    cluster.heal();
+    cluster.until("the broker leads again", |it| it.leader(0) == Some(sick));
+    cluster.until("it confirms records again", |it| it.produce(sick, 0, b"kept", LEADER).is_ok());
+}
+
+#[test]
 fn a_deposed_leader_does_not_hold_up_the_first_writes_of_its_successor() {
     let (mut cluster, [controller, sound, sick]) = cluster(6);
     [controller, sound].into_iter().for_each(|other| drop_large(&cluster, sick, other));

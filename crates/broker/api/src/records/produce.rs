@@ -166,7 +166,11 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         entries.end_topic();
         draft.end_topic();
     }
-    let acks = check.acks().unwrap_or(Acks::Leader);
+    let acks = match check.acks().unwrap_or(Acks::Leader) {
+        // Only its followers can tell such a broker that it still leads.
+        Acks::Leader if broker.is_outdated() => Acks::All,
+        acks => acks,
+    };
     let deadline = received.after(timeout(request.timeout_ms));
     let mut calls = SmallVec::with_capacity(parts.shards.len());
     let together = broker.mesh.call_group(parts.shards.len());
@@ -236,15 +240,15 @@ impl Pending {
         }))
     }
 
-    /// Whether to close the connection after the response. True if a batch failed for lack of replicas and no
-    /// controller is known, because another broker may then have become the leader. An error code alone would make
+    /// Whether to close the connection after the response. True if a batch failed for lack of replicas while no
+    /// metadata arrives, because another broker may then have become the leader. An error code alone would make
     /// clients retry here; closing the connection makes them ask another broker for the leader.
     fn redirects(&self) -> bool {
         let lacks_replicas = self.errors.iter().any(|(_, error)| {
             let error = ResponseError::try_from_code(self.header.code(error));
             matches!(error, Some(ResponseError::NotEnoughReplicas | ResponseError::NotEnoughReplicasAfterAppend))
         });
-        lacks_replicas && self.broker.image().controller().is_none()
+        lacks_replicas && (self.broker.image().controller().is_none() || self.broker.is_outdated())
     }
 
     /// Also names the leader of each partition that this broker does not lead, and returns their addresses (KIP-951).

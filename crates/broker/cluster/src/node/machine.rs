@@ -19,6 +19,7 @@ use model::{BrokerId, Monotonic, level};
 use raft::eraftpb::{Message, MessageType};
 use raft::{Config, INVALID_ID, RawNode, ReadState, SnapshotStatus, StateRole};
 
+use self::arrears::Arrears;
 use self::controller_state::ControllerState;
 use self::member_statuses::MemberStatuses;
 use self::restore_state::RestoreState;
@@ -32,6 +33,7 @@ use crate::raft_log::record::LogRecord;
 use crate::raft_log::tail::{SnapshotImage, TAIL_BYTES_MAX, Tail};
 
 mod adjust_messages;
+mod arrears;
 mod balance;
 mod controller_state;
 mod member_statuses;
@@ -86,6 +88,7 @@ pub(super) struct Machine {
     writing: Writing,
     /// The current or latest controller, and when this node last heard from it.
     leader_heard: Option<(BrokerId, Monotonic)>,
+    arrears: Arrears,
     /// When this node last heard from any member, and when it last did so after a long silence.
     anybody_heard: Option<Monotonic>,
     silence_ended: Option<Monotonic>,
@@ -184,6 +187,7 @@ impl Machine {
             leaderless_ticks: 0,
             writing: Writing::default(),
             leader_heard: None,
+            arrears: Arrears::default(),
             anybody_heard: None,
             silence_ended: None,
             waiting: VecDeque::new(),
@@ -251,6 +255,7 @@ impl Machine {
         if message.get_msg_type() != MessageType::MsgPropose {
             // An error means that the sender is not in the group: ignore its message.
             let from = message.from;
+            let committed_there = (message.get_msg_type() == MessageType::MsgHeartbeat).then_some(message.index);
             if self.rules.injected.vote_twice && message.get_msg_type() == MessageType::MsgRequestVote {
                 self.raw.raft.vote = INVALID_ID;
             }
@@ -261,8 +266,15 @@ impl Machine {
                 && let Some(leader) = self.image.member(from)
             {
                 self.leader_heard = Some((leader.node_id, now));
+                if let Some(there) = committed_there {
+                    self.arrears.on_heartbeat(there, self.raw.raft.raft_log.committed, now);
+                }
             }
         }
+    }
+
+    pub(super) fn is_outdated(&self, now: Monotonic) -> bool {
+        self.arrears.is_outdated(self.raw.raft.raft_log.committed, now)
     }
 
     pub(super) fn on_tick(&mut self, now: Monotonic) {

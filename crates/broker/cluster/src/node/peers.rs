@@ -55,6 +55,11 @@ impl Node {
         self.machine.borrow().others_may_elect(self.rt.now())
     }
 
+    /// Whether the controller has newer metadata, which does not arrive here.
+    pub fn is_outdated(&self) -> bool {
+        self.machine.borrow().is_outdated(self.rt.now())
+    }
+
     /// Records how much memory a broker has; `None`: its build does not say.
     pub(crate) fn on_memory(&self, broker: BrokerId, memory_bytes: Option<u64>) {
         self.machine.borrow_mut().on_memory(broker, memory_bytes.unwrap_or(u64::MAX));

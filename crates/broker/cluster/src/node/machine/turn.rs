@@ -11,7 +11,7 @@ use model::Monotonic;
 use raft::eraftpb::{Entry, EntryType};
 use raft::{Ready, StateRole};
 
-use super::{Job, Machine, Output};
+use super::{Job, Machine, Output, arrears};
 use crate::node::report;
 use crate::node::stats::PartitionEvents;
 use crate::publish::Publication;
@@ -31,6 +31,7 @@ impl Machine {
             self.watch_leadership();
             self.begin_term(now);
         }
+        arrears::stamp(&mut output.messages, self.raw.raft.raft_log.committed);
         if self.image.controller() != self.controller() {
             self.image = Arc::new(self.image.with_controller(self.controller()));
             report::report_controller(self.controller(), self.raw.raft.term);
