@@ -372,8 +372,11 @@ impl Mix {
 
     /// The rack of the broker with this node id.
     pub(crate) fn rack(&self, broker: usize) -> Option<String> {
+        let grows_into_racks = self.has(Feature::Growth) && self.brokers == 5 && !self.has(Feature::Balance);
         match self.has(Feature::Sites) {
             true => Some(format!("{}/{broker}", if broker <= EAST_BROKERS { "east" } else { "west" })),
+            // The founders share a rack, so the controller moves two votes during the faults.
+            false if grows_into_racks => Some(format!("rack-{}", broker.max(self.founders()))),
             false => self.has(Feature::FollowerReads).then(|| format!("rack-{broker}")),
         }
     }

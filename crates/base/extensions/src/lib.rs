@@ -45,3 +45,5 @@ pub const BALANCE_TAG: i32 = 17_224;
 pub const DELETED_TAG: i32 = 17_250;
 /// DescribeCluster: a list of [`trouble::Trouble`], in JSON.
 pub const TROUBLES_TAG: i32 = 17_260;
+/// DescribeCluster: what the loss of each site, rack and broker would stop, in JSON.
+pub const LOSSES_TAG: i32 = 17_270;

@@ -112,6 +112,10 @@ kinds! {
         "A site that leads nothing has at least half of the voters.",
         "Without that site there is no controller. Give the leading site at least three brokers, and move the votes \
          with `chronik site switch`.";
+    VotersCrowded = "voters-crowded", Warning, FAILS,
+        "One rack or site has the majority of the voters, although others could share the votes.",
+        "Its loss would stop all elections. The controller spreads the votes over the racks while all voters run, unless \
+         you have chosen them. `chronik health` then prints the commands.";
     PeersOutdated = "peers-outdated", Warning, ADVISES,
         "A broker's `peers` names no other member.",
         "It could not join again with an empty disk. Correct its `peers`; the next start uses them.";
@@ -133,6 +137,21 @@ kinds! {
         "A `min.insync.replicas` above 2 leaves a topic no replica to spare.",
         "The topic refuses writes with acks=-1 whenever one of its brokers stops. Lower the value with `chronik topic \
          alter` or `chronik config set`, or add replicas.";
+    ReplicasCrowded = "replicas-crowded", Warning, FAILS,
+        "The loss of one rack or site would stop partitions, although others could hold their replicas.",
+        "The balancer spreads them over the racks, unless it is off or paused: see `chronik balance plan`. To spread them \
+         over sites, set a `replica.placement`; see docs/operate/brokers.md#failure-domains.";
+    RackMissing = "rack-missing", Warning, ADVISES,
+        "Some brokers have a rack, and others have none.",
+        "Such a broker may share a rack with any other, so it may get few replicas or none. Set its `broker.rack`, and \
+         restart it.";
+    SiteUnused = "site-unused", Notice, ADVISES,
+        "No placement names a site that has joined.",
+        "Its brokers get no replicas until you set a `replica.placement`; see docs/operate/sites.md#place-the-topics.";
+    BalancerPaused = "balancer-paused", Notice, ADVISES,
+        "A move by hand has paused the balancer.",
+        "It still rebuilds lost replicas and relieves full disks. `chronik balance mode on` resumes it, and may undo \
+         that move.";
     DeletedOffline = "deleted-offline", Warning, ADVISES,
         "A deleted topic's partition has no leader.",
         "Transactions that wrote to it cannot end. Start its broker, or run `chronik topic purge`.";

@@ -77,6 +77,8 @@ pub struct InjectedFaults {
     pub drop_slow_followers: bool,
     /// The balancer takes a broker that it has drained for one that lacks its share.
     pub refill_drained_brokers: bool,
+    /// The balancer evens out the brokers of all sites together.
+    pub balance_across_sites: bool,
     /// A broker deletes by its own defaults, whatever those of the other brokers are.
     pub own_retention_defaults: bool,
     /// A raft voter forgets its vote.

@@ -19,7 +19,7 @@
 //! | 9 | brokers' settings that delete are recorded; a deleted topic is hidden before it is purged; quotas of request time and of mutations; segments are reused; more limits on connections are dynamic; topics can be tiered; topics can import records |
 //! | 10 | ACLs can have subnets; leader epochs go on from one topic of a name to the next; a topic that is undeleted under another name gets a new id; groups keep the offsets of hidden topics; the store and the flaws of tiers are recorded; `replica.lag.slow.ms` is dynamic |
 //! | 11 | share groups, their records in `__consumer_offsets`, and their configs |
-//! | 12 | brokers can be demoted |
+//! | 12 | brokers can be demoted; topics can be pinned; an operator's choice of the voters is recorded |
 
 pub const FEATURE: &str = "chronik.version";
 /// The level of a cluster whose image has no level.
@@ -102,5 +102,7 @@ pub const SLOW_FOLLOWERS: u32 = 10;
 pub const SHARE_GROUPS: u32 = 11;
 /// From this level on, brokers can be demoted. Earlier controllers would give them their leaderships back.
 pub const DEMOTION: u32 = 12;
+/// From this level on, the metadata knows which topics and voters an operator has chosen. Earlier builds would drop both.
+pub const CHOICES: u32 = 12;
 /// The newest level that this build supports.
 pub const NEWEST: u32 = 12;

@@ -12,6 +12,7 @@
 
 mod allocator;
 mod bounded;
+mod domains;
 mod excerpt;
 mod guard;
 mod history;
@@ -237,6 +238,7 @@ async fn serve(listener: TcpListener, shared: Arc<Shared>, stopped: oneshot::Rec
     tokio::spawn(lag::answer_clients(shared.clone()));
     tokio::spawn(load::measure_periodically(shared.clone()));
     tokio::spawn(load::answer_load_requests(shared.clone()));
+    tokio::spawn(domains::answer_clients(shared.clone()));
     tokio::spawn(answer_peers(shared.clone()));
     tokio::spawn(answer_clients(shared.clone()));
     let (drain, draining) = oneshot::channel::<()>();

@@ -3,7 +3,7 @@
 
 use config::cluster::ClusterConfig;
 use extensions::trouble::{Kind, Trouble};
-use metadata::controller::{VoterGap, voter_gaps};
+use metadata::controller::{CrowdedVotes, VoterGap, voter_gaps};
 use metadata::image::Image;
 use model::BrokerId;
 
@@ -25,7 +25,22 @@ pub(super) fn of_voters(image: &Image) -> impl Iterator<Item = Trouble> {
         }
         VoterGap::Standby { site, votes, voters } => Kind::VotersInStandby
             .found(format!("“{site}” leads no topic, but has {votes} of {}", count(voters, "voter"))),
+        VoterGap::Crowded(crowded) => of_crowded_votes(&crowded),
     })
+}
+
+fn of_crowded_votes(
+    CrowdedVotes { domain: (kind, name), votes, voters, moves, is_automatic }: &CrowdedVotes,
+) -> Trouble {
+    let what = format!("The loss of {kind} “{name}” would stop the metadata: it has {votes} of {voters} voters");
+    let command = |(from, to): &(BrokerId, BrokerId)| {
+        format!("chronik broker add-voter {} && chronik broker remove-voter {}", to.0, from.0)
+    };
+    let remedy = match is_automatic {
+        true => "The controller moves the votes as soon as the brokers are ready.".to_owned(),
+        false => format!("Move the votes with `{}`.", Vec::from_iter(moves.iter().map(command)).join(" && ")),
+    };
+    Kind::VotersCrowded.trouble(what, &remedy)
 }
 
 /// A running broker knows its peers from the metadata, so nothing else shows this until its disk is replaced.

@@ -18,6 +18,7 @@ mod configs;
 mod deleted;
 mod frame;
 mod group;
+mod losses;
 mod query;
 mod rows;
 mod tables;
@@ -158,7 +159,7 @@ fn content(view: &View<'_>, timeline: &Timeline) -> Markup {
             (tables::topics(view))
         },
         PageQuery { tab: Tab::Brokers, .. } => {
-            html! { (brokers::list(view)) (brokers::disks(view)) (tables::moves(view)) }
+            html! { (brokers::list(view)) (brokers::disks(view)) (losses::section(view)) (tables::moves(view)) }
         }
         PageQuery { tab: Tab::Top, .. } => top::sections(view),
         PageQuery { tab: Tab::Topics, .. } => tables::topics(view),

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use auth::acl::Operation::{self, Alter, AlterConfigs, Describe};
 use bytes::Bytes;
 use extensions::{
-    BALANCE_TAG, DELETED_TAG, IMPORT_TAG, LAG_TAG, LOAD_TAG, RESTORE_TAG, SET_ASIDE_TAG, STORED_KEYS_TAG, TROUBLES_TAG,
+    BALANCE_TAG, DELETED_TAG, IMPORT_TAG, LAG_TAG, LOAD_TAG, LOSSES_TAG, RESTORE_TAG, SET_ASIDE_TAG, STORED_KEYS_TAG,
+    TROUBLES_TAG,
 };
 use kafka_protocol::messages::ApiKey;
 use serde::Serialize;
@@ -56,6 +57,7 @@ tags! {
         // The answers name topics, groups, users and paths, which not every client may know.
         DescribeCluster BALANCE_TAG, Some(Describe) => describe_cluster::balance;
         DescribeCluster TROUBLES_TAG, Some(Describe) => describe_cluster::troubles;
+        DescribeCluster LOSSES_TAG, Some(Describe) => describe_cluster::losses;
         DescribeCluster LAG_TAG, Some(Describe) => describe_cluster::lags;
         DescribeCluster LOAD_TAG, Some(Describe) => describe_cluster::broker_load;
         DescribeCluster DELETED_TAG, Some(Describe) => deleted_topics::list;

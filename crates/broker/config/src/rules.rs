@@ -11,6 +11,16 @@ use model::level;
 use crate::{Config, running, topic};
 
 impl Config {
+    pub fn balancer_settings(&self) -> BalancerSettings {
+        let broker = &self.broker;
+        BalancerSettings {
+            mode: broker.balance_mode.as_deref().and_then(Mode::named),
+            interval: Duration::from_millis(broker.balance_interval_ms),
+            absence: u64::try_from(broker.balance_absence_ms).ok().map(Duration::from_millis),
+            copies_per_broker: broker.balance_copies_per_broker,
+        }
+    }
+
     /// The rules of a controller in a cluster of `voters`, on a broker with `memory_bytes`.
     pub fn rules(&self, voters: usize, memory_bytes: u64) -> Rules {
         let (broker, defaults) = (&self.broker, self.replication_defaults(voters));
@@ -24,12 +34,7 @@ impl Config {
             balance_interval: broker
                 .auto_leader_rebalance_enable
                 .then(|| Duration::from_secs(broker.leader_imbalance_check_interval_seconds)),
-            balancer: BalancerSettings {
-                mode: broker.balance_mode.as_deref().and_then(Mode::named),
-                interval: Duration::from_millis(broker.balance_interval_ms),
-                absence: u64::try_from(broker.balance_absence_ms).ok().map(Duration::from_millis),
-                copies_per_broker: broker.balance_copies_per_broker,
-            },
+            balancer: self.balancer_settings(),
             memory_bytes,
             check_topic_config: topic::validate,
             check_topic_configs,

@@ -26,6 +26,8 @@ pub struct Link {
     pub from_peers: Calls<String, String>,
     /// A shard asks for the cluster's troubles, in JSON, on behalf of a client.
     pub troubles: Calls<(), Bytes>,
+    /// A shard asks in the same way what the loss of each failure domain would stop.
+    pub losses: Calls<(), Bytes>,
     /// The page of a group asks the shards for its members.
     pub members: Calls<ListMembers, Result<Vec<groups::MemberStatus>, groups::Error>>,
     /// The admin thread asks the shards for the facts from which the lag of groups follows.

@@ -3,6 +3,7 @@
 //! *Invariants*: metadata updates (publications) are applied one at a time. Each closes replicas and changes roles at
 //! once, and leaves the work on files to the `backlog`. A publication is acknowledged once that work is done too.
 
+mod assignment;
 mod backlog;
 mod close;
 mod relocate;
@@ -18,10 +19,9 @@ use futures_util::stream::{self, StreamExt};
 use mesh::message::Assigned;
 use metadata::image::{Delta, Image, Partition, Topic};
 use metrics::PartitionMetrics;
-use model::{BrokerId, LeaderEpoch, PartitionId};
-use replication::isr::{AssignedReplica, Assignment};
+use model::{LeaderEpoch, PartitionId};
 use replication::leader::Leadership;
-use replication::replica::{LagLimits, Mode};
+use replication::replica::LagLimits;
 use replication::trust::Membership;
 use replication::{AckError, Effects, Leader};
 use storage::epoch_journal::EpochChange;
@@ -33,6 +33,7 @@ use super::lead::Leaders;
 use super::log_dir::NotOpened;
 use super::logs::Logs;
 use super::replicas::{Leading, LocalReplica, Replicas, Role};
+use assignment::{assignment, placed_anew};
 use close::Gone;
 
 /// The most open replicas that change their roles at a time. New leaders share one flush of their leader epochs.
@@ -103,6 +104,10 @@ impl Assigner {
         self.assign_all(others, ROLE_CHANGES_MAX).await;
         if !delta.brokers.is_empty() {
             self.on_brokers_changed(&image, &delta);
+        }
+        let placed = placed_anew(&before, &image, &delta);
+        if !placed.is_empty() {
+            self.update_leaders(&image, |id, _| placed.contains(&id.topic_id));
         }
         self.begin_backlog(image.version()).await
     }
@@ -361,14 +366,16 @@ impl Assigner {
         for broker in delta.brokers.iter().filter_map(|id| image.brokers().get(id)) {
             self.leaders.end_streams_before(broker.id, broker.epoch);
         }
+        self.update_leaders(image, |_, partition| partition.replicas.iter().any(|it| delta.brokers.contains(it)));
+        self.followers.on_brokers(image, |broker| delta.brokers.contains(&broker));
+    }
+
+    /// Gives leaders their assignments anew, after a change outside their partitions' records.
+    fn update_leaders(&self, image: &Image, is_concerned: impl Fn(PartitionId, &Partition) -> bool) {
         let concerned: Vec<PartitionId> = {
             let table = self.replicas.table();
-            let led = table.iter().filter(|replica| replica.role.leader().is_some());
-            let has_changed = |id: &PartitionId| {
-                let replicas = image.partition(*id).map(|partition| &partition.replicas);
-                replicas.is_some_and(|replicas| replicas.iter().any(|broker| delta.brokers.contains(broker)))
-            };
-            led.map(|replica| replica.id).filter(has_changed).collect()
+            let led = table.iter().filter(|replica| replica.role.leader().is_some()).map(|replica| replica.id);
+            led.filter(|id| image.partition(*id).is_some_and(|partition| is_concerned(*id, partition))).collect()
         };
         for id in concerned {
             let Some(partition) = image.partition(id) else { continue };
@@ -381,33 +388,5 @@ impl Assigner {
             });
         }
         self.replicas.leader_timer_wake_up.notify();
-        self.followers.on_brokers(image, |broker| delta.brokers.contains(&broker));
     }
-}
-
-/// The replicas of a partition, with what its leader must know of each.
-fn assignment(id: PartitionId, partition: &Partition, image: &Image) -> Assignment {
-    let has_sites = image.topic(id.topic_id).is_some_and(|topic| image.placement(&topic.configs).is_some());
-    let mode = |broker: &BrokerId| match partition.leader {
-        _ if partition.copying.contains(broker) => Mode::Copying,
-        _ if partition.asynchronous.contains(broker) => Mode::Asynchronous,
-        Some(leader) if has_sites && !image.share_site(leader, *broker) => Mode::Distant,
-        Some(_) | None => Mode::Local,
-    };
-    let replicas = partition.replicas.iter().map(|broker| AssignedReplica {
-        broker: *broker,
-        in_sync: partition.isr.contains(broker),
-        is_eligible_leader: partition.elr.contains(broker),
-        is_adding: partition.adding.contains(broker),
-        is_removing: partition.removing.contains(broker),
-        mode: mode(broker),
-        fails_with_leader: partition.leader.is_some_and(|leader| image.fail_together(partition, leader, *broker)),
-        live_as: image
-            .brokers()
-            .get(broker)
-            .filter(|registered| registered.is_live() && !partition.offline.contains(broker))
-            .map(|registered| registered.epoch),
-    });
-    let Partition { partition_epoch, reassigned_epoch, .. } = *partition;
-    Assignment { partition_epoch, reassigned_epoch, replicas: replicas.collect() }
 }

@@ -9,7 +9,7 @@ use crate::Outcome;
 pub enum Task {
     /// Shows what the balancer will move or advises to move, and what is stuck
     Plan(plan::Args),
-    /// Sets the balancer's mode, and ends its pause after a move by hand
+    /// Sets the balancer's mode, and ends its pause after a move by hand; without a pause, `on` releases pinned topics
     Mode(mode::Args),
 }
 

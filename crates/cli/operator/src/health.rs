@@ -7,16 +7,20 @@ use std::fmt;
 
 use extensions::trouble::{Kind, Trouble};
 use kafka_client::NO_CONTROLLER;
+use metadata::survival::Loss;
 use serde::Serialize;
 use units::count;
 
 use crate::partition::list::{self, State};
 use crate::survey::{self, Survey};
-use crate::table::{ids, or_dash, printable};
+use crate::table::{ids, or_dash, printable, table};
 use crate::{Common, Outcome, Verdict, note};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    /// Lists what the loss of each site, rack and broker would stop
+    #[arg(long)]
+    losses: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -38,6 +42,10 @@ struct Health {
     under_min_isr: usize,
     under_replicated: usize,
     moving: usize,
+    /// `None` if the broker's build does not tell.
+    losses: Option<Vec<Loss>>,
+    #[serde(skip)]
+    lists_losses: bool,
 }
 
 #[derive(Serialize)]
@@ -104,7 +112,13 @@ pub(crate) fn run(args: &Args) -> Outcome {
     troubles.extend(seen);
     troubles.sort_by_key(Trouble::rank);
     let problems: Vec<String> = troubles.iter().filter(|it| it.fails_health()).map(|it| it.what.clone()).collect();
+    let losses = survey::losses(client)?;
+    if args.losses && losses.is_none() {
+        note("this broker's build does not tell what a loss would stop");
+    }
     let health = Health {
+        losses,
+        lists_losses: args.losses,
         healthy: problems.is_empty(),
         problems,
         troubles: troubles.into_iter().map(Row::from).collect(),
@@ -138,7 +152,36 @@ impl fmt::Display for Health {
                 writeln!(f, "    {}", printable(&trouble.remedy))?;
             }
         }
+        let losses = self.losses.as_deref().unwrap_or_default();
+        if self.lists_losses {
+            table(f, ["LOST", "BROKERS", "METADATA", "NO WRITES", "NO READS"], losses.iter().map(loss_row))?;
+        } else {
+            for loss in losses.iter().filter(|loss| loss.kind != "broker" && loss.stops_anything()) {
+                writeln!(f, "  the loss of {} {} would stop {}", loss.kind, printable(&loss.name), stopped_by(loss))?;
+            }
+        }
         let (brokers, partitions) = (count(self.brokers, "broker"), count(self.partitions, "partition"));
         writeln!(f, "controller {}, {brokers}, {partitions}, {} moving", or_dash(self.controller), self.moving)
     }
+}
+
+fn loss_row(loss: &Loss) -> [String; 5] {
+    let brokers = ids(&Vec::from_iter(loss.brokers.iter().map(|broker| broker.0)));
+    let metadata = if loss.stops_metadata { "stops" } else { "goes on" }.to_owned();
+    [
+        format!("{} {}", loss.kind, loss.name),
+        brokers,
+        metadata,
+        loss.unwritable.to_string(),
+        loss.unreadable.to_string(),
+    ]
+}
+
+fn stopped_by(loss: &Loss) -> String {
+    let parts = [
+        loss.stops_metadata.then(|| "the metadata".to_owned()),
+        (loss.unwritable > 0).then(|| format!("writes to {}", count(loss.unwritable, "partition"))),
+        (loss.unreadable > 0).then(|| format!("reads of {}", count(loss.unreadable, "partition"))),
+    ];
+    Vec::from_iter(parts.into_iter().flatten()).join(", ")
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use extensions::damage::DamagedOffsets;
 use extensions::trouble::Trouble;
-use extensions::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG, TROUBLES_TAG, UNCLEAN_EPOCH_TAG};
+use extensions::{ASYNCHRONOUS_TAG, AT_LIMIT_TAG, BALANCE_TAG, LOSSES_TAG, TROUBLES_TAG, UNCLEAN_EPOCH_TAG};
 use kafka_client::cluster::only;
 use kafka_client::wire::address;
 use kafka_client::{Client, check, check_allowed, requests, text};
@@ -20,6 +20,7 @@ use kafka_protocol::messages::{
 };
 use metadata::controller::balancer::BalanceReport;
 use metadata::image::site_of;
+use metadata::survival::Loss;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -276,6 +277,11 @@ pub(crate) fn balance(client: &mut Client) -> Result<BalanceReport, Failure> {
 /// The troubles of the status page; `None` if the broker's build does not tell them.
 pub(crate) fn troubles(client: &mut Client) -> Result<Option<Vec<Trouble>>, Failure> {
     tagged(client, TROUBLES_TAG, "the troubles")
+}
+
+/// What the loss of each site, rack and broker would stop; `None` if the broker's build does not tell.
+pub(crate) fn losses(client: &mut Client) -> Result<Option<Vec<Loss>>, Failure> {
+    tagged(client, LOSSES_TAG, "the failure domains")
 }
 
 /// The topic, index and brokers of each partition that has asynchronous replicas.

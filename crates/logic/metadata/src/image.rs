@@ -25,6 +25,7 @@ mod balance;
 mod defaults;
 mod deletions;
 mod delta;
+mod domains;
 mod group_configs;
 mod hidden;
 mod history;
@@ -46,6 +47,7 @@ pub use acls::Acls;
 pub use balance::{DEMOTED, DRAINING};
 pub(crate) use balance::{PartitionCountsByBroker, is_true};
 pub use delta::Delta;
+pub use domains::{Crowding, Domain, Domains, Location};
 pub use history::{History, HistoryRelation};
 pub use members::Member;
 use members::Members;
@@ -151,6 +153,8 @@ pub struct Topic {
     /// The folder in the store from which the topic was restored.
     pub restored_from: Option<TopicId>,
     pub listing: Listing,
+    /// Whether a client has chosen the replicas of its new partitions. The balancer moves them only if it must.
+    pub is_pinned: bool,
 }
 
 /// An address of a broker for clients.

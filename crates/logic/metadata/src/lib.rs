@@ -12,3 +12,4 @@ pub mod controller;
 pub mod image;
 pub mod limits;
 pub mod request;
+pub mod survival;

@@ -31,6 +31,8 @@ pub struct Assignment {
     pub partition_epoch: PartitionEpoch,
     /// The partition epoch at which a replica was last added.
     pub reassigned_epoch: PartitionEpoch,
+    /// Whether the topic's placement has several sites. The replicas may not have arrived there yet.
+    pub wants_standby: bool,
     /// Includes the leader's replica.
     pub replicas: SmallVec<[AssignedReplica; 3]>,
 }
@@ -65,6 +67,7 @@ pub(crate) struct Isr {
     local_max: usize,
     /// Does a reassignment wait only for its target to be in sync? Then no replica of the target is left out as slow.
     is_move_ending: bool,
+    wants_standby: bool,
     min_insync_replicas: usize,
     /// A client may have been told that the records below this offset are deleted.
     deleted_end: i64,
@@ -101,6 +104,7 @@ impl Isr {
             established: 0,
             local_max: usize::MAX,
             is_move_ending: false,
+            wants_standby: false,
             min_insync_replicas: min,
             deleted_end: log_start.0,
             lag_limits,
@@ -140,7 +144,7 @@ impl Isr {
             .find(|assigned| assigned.broker == self.me.broker)
             .expect("a leader is a replica");
         assert!(in_sync, "leader {:?} is not in the ISR", self.me.broker);
-        self.me.broker_epoch = live_as;
+        (self.me.broker_epoch, self.wants_standby) = (live_as, assignment.wants_standby);
         let synchronous = || assignment.replicas.iter().filter(|assigned| !assigned.mode.is_asynchronous());
         self.established = synchronous().filter(|assigned| !assigned.is_adding).count();
         let local = || synchronous().filter(|assigned| assigned.mode == Mode::Local);

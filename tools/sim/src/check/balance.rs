@@ -1,14 +1,25 @@
-//! Draining brokers get no replicas and end up empty, and the others end up even.
+//! Draining brokers get no replicas and end up empty, and the others end up even. The balancer takes no topic
+//! without a placement to another site by itself.
 
 use anyhow::{Result, ensure};
 use metadata::controller::has_coordinators;
 use metadata::image::{Image, Partition};
+use model::BrokerId;
 
 /// Checks one change of the metadata. `before` is `None` for a new partition.
 pub(crate) fn check_added(image: &Image, before: Option<&Partition>, after: &Partition) -> Result<()> {
     let mut added = after.replicas.iter().filter(|broker| before.is_none_or(|it| !it.replicas.contains(broker)));
     let draining = added.find(|broker| image.is_draining(**broker));
     ensure!(draining.is_none(), "{draining:?} is being drained, and gets a replica");
+    Ok(())
+}
+
+/// Checks a move that the balancer begins in a topic without a placement.
+pub(crate) fn check_sites(image: &Image, before: &Partition, after: &Partition) -> Result<()> {
+    let is_new_site = |broker: &&BrokerId| !before.replicas.iter().any(|other| image.share_site(**broker, *other));
+    let elsewhere = after.replicas.iter().find(is_new_site).filter(|_| image.has_sites());
+    let is_drained = before.replicas.iter().any(|broker| image.is_draining(*broker));
+    ensure!(elsewhere.is_none() || is_drained, "the balancer takes a replica to the site of {elsewhere:?}");
     Ok(())
 }
 

@@ -129,14 +129,19 @@ impl OneHistory {
     /// Applies an entry to `image` and returns the new image.
     fn apply(&self, image: &Image, index: u64, entry: &Entry) -> Result<Image> {
         let Some(change) = &entry.change else { return Ok(image.skip(index)) };
+        let has = |reason| matches!(&change.action, Some(Action::ChangePartitions(it)) if it.reason() == reason);
         // Such a successor has the records of the leader that named it. The checkers of the logs verify that.
-        let is_named =
-            matches!(&change.action, Some(Action::ChangePartitions(it)) if it.reason() == Reason::SteppedDown);
+        let is_named = has(Reason::SteppedDown);
         let (after, delta) = image.apply(index, change)?;
         for id in &delta.partitions {
             let Some(changed) = after.partition(*id) else { continue };
             balance::check_added(image, image.partition(*id), changed).with_context(|| format!("{id:?}"))?;
             if let Some(before) = image.partition(*id) {
+                if has(Reason::Planned)
+                    && image.topic(id.topic_id).is_some_and(|it| image.placement(&it.configs).is_none())
+                {
+                    balance::check_sites(image, before, changed).with_context(|| format!("{id:?}"))?;
+                }
                 check(before, changed, is_named || self.is_electable(*id, changed))
                     .with_context(|| format!("{id:?}"))?;
             }

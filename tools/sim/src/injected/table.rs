@@ -44,6 +44,9 @@ bugs! {
     "refill-drained-brokers": broker.refill_drained_brokers,
         Aim { features: &[Cluster, Balance], strikes: &[Kill], tune: with_time_to_recover },
         [OneHistory, Balanced];
+    "balance-across-sites": broker.balance_across_sites,
+        Aim { features: &[Cluster, Sites, Balance, Growth], strikes: &[Delay], tune: with_a_topic_without_placement },
+        [OneHistory];
     "keep-fetched-memory": broker.keep_fetched_memory,
         Aim { features: &[], strikes: &[Kill], tune: with_little_memory_for_fetches },
         [Progress];

@@ -169,6 +169,11 @@ pub(super) fn with_time_to_recover(mix: &mut Mix) {
     mix.records.set("segment.ms", &[i64::MAX]);
 }
 
+pub(super) fn with_a_topic_without_placement(mix: &mut Mix) {
+    with_time_to_recover(mix);
+    mix.records.set(metadata::image::PLACEMENT, &[""]);
+}
+
 /// Makes faults rare, so that brokers run for long. This exposes leaks, which every restart would undo.
 pub(super) fn with_rare_faults(mix: &mut Mix) {
     mix.strike_pause_ms = mix.faults_ms / 2;

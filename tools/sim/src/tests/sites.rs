@@ -22,6 +22,33 @@ fn the_first_record_of_a_new_topic_counts_at_once_as_lost_in_a_failover() {
 }
 
 #[test]
+fn all_records_count_as_lost_while_a_partition_has_no_replica_in_the_standby_site() {
+    let site = |number| if number == 3 { "west" } else { "east" };
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.rack = Some(site(broker.number).to_owned()));
+    cluster.create_topic(1, &[1, 2], &[("replica.placement", "east:2")]);
+    cluster.produce_batch(1, 0, 5);
+    cluster.crash(3, Crash::Kill);
+    cluster.until("west is fenced", |it| it.image_of(1).is_some_and(|image| image.live_brokers().count() == 2));
+    let loss = |it: &Cluster| it.partition_metrics(1, 0).map(|it| it.leader.failover_loss.get());
+    assert_eq!(loss(&cluster), Some(0));
+    let placement = requests::set_configs((2, crate::script::TOPIC), &[("replica.placement", "east:2,west:1:async")]);
+    assert_eq!(cluster.ask(1, placement, 1).responses[0].error_code, 0);
+    cluster.until("all records count", |it| loss(it) == Some(5));
+    cluster.start(3);
+    cluster.until("west has them", |it| loss(it) == Some(0));
+}
+
+#[test]
+fn a_site_without_its_link_gives_out_producer_ids() {
+    let mut cluster = two_sites();
+    cluster.pass(5 * SECOND);
+    [1, 2].into_iter().for_each(|east| cluster.cut(east, 3));
+    cluster.pass(20 * SECOND);
+    let request = kafka_protocol::messages::InitProducerIdRequest::default().with_transactional_id(None);
+    assert_eq!(cluster.ask(3, request, 4).error_code, 0);
+}
+
+#[test]
 fn the_only_broker_of_an_asynchronous_site_takes_writes_after_a_failover() {
     let mut cluster = two_sites();
     assert_eq!(cluster.produce(1, 0, b"east", ALL), Ok(0));

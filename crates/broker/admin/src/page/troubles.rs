@@ -16,8 +16,8 @@ use super::View;
 use super::query::Tab;
 use super::rows::State;
 use super::units::count;
-use crate::members;
 use crate::report::{CATCHING_UP, READY};
+use crate::{domains, members};
 
 /// Number of troubles that are listed. One cause can be a trouble on every broker.
 const TROUBLES_MAX: usize = 20;
@@ -37,7 +37,11 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
         let number = view.rows.counts[state as usize];
         found.extend((number > 0).then(|| kind.found(format!("{} {what}", count(number, "partition")))));
     }
-    found.extend(high_min_isr_trouble(view.image, &Running::of(view.config, view.image, view.me).broker()));
+    let config = Running::of(view.config, view.image, view.me).broker();
+    found.extend(high_min_isr_trouble(view.image, &config));
+    found.extend(domains::troubles(view.image, &config));
+    let is_paused = view.config.balancer_settings().is_paused(view.image);
+    found.extend(is_paused.then(|| Kind::BalancerPaused.found("A move by hand has paused the balancer".into())));
     found.extend(of_deleted_topics(view.image));
     found.extend(of_copies(view.image));
     found.extend(of_throttles(view.image));

@@ -3,7 +3,7 @@
 //!
 //! *Invariants*: at most one request for a block is under way; the reserve is empty when the request begins.
 //! *Why* a reserve: the current block may run out while a new controller is elected, and some clients never repeat a
-//! failed InitProducerId.
+//! failed InitProducerId. With several sites it is always kept, because a site may be without the controller for hours.
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -37,15 +37,30 @@ impl ProducerIds {
     /// Returns an id that was never given out before. `None`: no id is left, and the controller does not answer.
     pub(crate) async fn next(&self, broker: &Rc<Broker>) -> Option<ProducerId> {
         let id = self.take();
-        if self.left() < LEFT_MIN && !self.is_fetching.replace(true) {
-            let broker = broker.clone();
-            broker.rt.clone().spawn(async move { broker.producer_ids.fetch(&broker).await });
+        if self.left() < LEFT_MIN {
+            self.begin_fetch(broker);
         }
         if id.is_some() {
             return id;
         }
         self.fetched.next().await;
         self.take()
+    }
+
+    /// Fills the reserve ahead of any producer, if this cluster has several sites.
+    pub(crate) fn stock(&self, broker: &Rc<Broker>) {
+        let (image, me) = (broker.image(), broker.shard.cx.me);
+        let has_other_site = || image.brokers().keys().any(|id| !image.share_site(*id, me)) && image.has_sites();
+        if self.reserve.borrow().is_empty() && image.controller().is_some() && image.lives(me) && has_other_site() {
+            self.begin_fetch(broker);
+        }
+    }
+
+    fn begin_fetch(&self, broker: &Rc<Broker>) {
+        if !self.is_fetching.replace(true) {
+            let broker = broker.clone();
+            broker.rt.clone().spawn(async move { broker.producer_ids.fetch(&broker).await });
+        }
     }
 
     fn take(&self) -> Option<ProducerId> {
@@ -67,7 +82,7 @@ impl ProducerIds {
                 self.reserve.replace(block);
             }
             Err(reason) => {
-                tracing::warn!("cannot get producer ids from the controller; retrying for the next producer: {reason}")
+                tracing::warn!("cannot get producer ids from the controller; retrying when they are needed: {reason}")
             }
         }
         self.is_fetching.set(false);

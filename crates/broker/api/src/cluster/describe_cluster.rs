@@ -78,6 +78,11 @@ pub(crate) async fn troubles(context: &RequestContext, _: &[u8]) -> Result<Bytes
     of_admin_thread(context, context.broker.admin.troubles.ask(())).await
 }
 
+/// What the loss of each site, rack and broker would stop. The admin thread finds it, because it visits every partition.
+pub(crate) async fn losses(context: &RequestContext, _: &[u8]) -> Result<Bytes, Refusal> {
+    of_admin_thread(context, context.broker.admin.losses.ask(())).await
+}
+
 /// The lag of the groups that this broker coordinates.
 pub(crate) async fn lags(context: &RequestContext, question: &[u8]) -> Result<Bytes, Refusal> {
     ask_admin_thread(context, question, &context.broker.admin.lags).await

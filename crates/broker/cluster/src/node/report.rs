@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metadata::change::{Action, Change, ChangeAccess, ChangeMember, MemberStep, PartitionChange, Reason};
 use metadata::image::{Image, PLACEMENT, Partition, Topic};
-use model::{BrokerId, Id, PartitionId};
+use model::{BrokerId, Id, PartitionId, ReplicationDefaults};
 
 /// Maximum number of partitions or topics that are logged individually for one change; the rest are only counted.
 const LINES_MAX: usize = 200;
@@ -95,7 +95,8 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         Action::HoldBalancer(hold) if hold.is_held => {
             return tracing::info!("replicas are assigned by hand: the balancer only advises from now on");
         }
-        Action::HoldBalancer(_) => return tracing::info!("the balancer's mode is set: it may move any replica again"),
+        Action::HoldBalancer(hold) if hold.unpins => return tracing::info!("no topic is pinned any longer"),
+        Action::HoldBalancer(_) => return tracing::info!("the balancer's mode is set: its pause is over"),
         Action::RenameTopic(rename) => {
             let former = before.topic(rename.id.into()).map_or("", |topic| &topic.name);
             tracing::warn!(
@@ -177,6 +178,10 @@ fn report_split_voters(image: &Image) {
 fn report_defaults(image: &Image, broker: BrokerId) {
     let (Some(own), Some(in_force)) = (image.defaults_of(broker), image.replication_defaults()) else { return };
     let all = image.brokers().keys().filter_map(|other| image.defaults_of(*other));
+    // While a cluster grows, its brokers differ in values that nobody has set.
+    if all.clone().all(|defaults| (1..=3).any(|voters| defaults == ReplicationDefaults::of_cluster(voters))) {
+        return;
+    }
     for ((name, value), (_, highest)) in own.named().into_iter().zip(in_force.named()) {
         if all.clone().any(|other| !other.named().contains(&(name, value))) {
             let broker = broker.0;

@@ -17,9 +17,11 @@ impl Assigner {
         let is_new = |id: &PartitionId| image.partition(*id).is_some_and(|it| it.is_new_on(self.cx.me));
         let arrived = &mut *self.followers.arrived.borrow_mut();
         arrived.retain(|id, _| is_new(id));
-        if self.logs.dirs.all().len() > 1 && image.is_assigned_by_hand() {
+        let may_be_by_hand =
+            |id: &PartitionId| image.is_assigned_by_hand() || image.topic(id.topic_id).is_some_and(|it| it.is_pinned);
+        if self.logs.dirs.all().len() > 1 {
             let from = self.cx.rt.now().after(limits::DIRECTORY_CHOICE_WAIT);
-            arrived.extend(ids.filter(is_new).map(|id| (id, from)));
+            arrived.extend(ids.filter(is_new).filter(may_be_by_hand).map(|id| (id, from)));
         }
     }
 

@@ -43,10 +43,8 @@ impl LocalReplica {
             let lag_entries = log_end - other.flushed_end.unwrap_or(offsets.log_start().0);
             replicas.set_follower(slot, other.broker, lag_entries, other.lacking_since);
         }
-        let high_watermark = offsets.high_watermark().0;
-        let standby = status.best_standby_progress(log_end);
-        let lacking = standby.map_or(0, |it| high_watermark - it.flushed_end.unwrap_or(0).max(offsets.log_start().0));
-        replicas.set_failover_loss(lacking.max(0), standby.and_then(|it| it.lacking_since));
+        let (lacking, since) = status.failover_loss(offsets);
+        replicas.set_failover_loss(lacking, since);
     }
 }
 

@@ -51,6 +51,9 @@ impl fmt::Display for Shown {
         if !report.draining.is_empty() {
             writeln!(f, "draining: {}", list(&report.draining))?;
         }
+        if !report.pinned.is_empty() {
+            writeln!(f, "pinned: {}", printable(&report.pinned.join(", ")))?;
+        }
         if report.is_planning {
             return writeln!(f, "the plan is not ready yet");
         }

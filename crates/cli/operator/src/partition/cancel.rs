@@ -34,8 +34,10 @@ pub(crate) fn run(args: &Args) -> Outcome {
     chosen.retain(|it| it.is_moving || !look.directory_moves(it).is_empty());
     let changes = Vec::from_iter(chosen.iter().filter(|it| it.is_moving).map(|it| (*it, None)));
     let mut refusals = assign(client, &changes)?;
-    if refusals.len() < changes.len() {
-        note_pause(&report);
+    if refusals.len() < changes.len()
+        && let Ok(after) = survey::balance(client)
+    {
+        note_pause(&after);
     }
     for it in &chosen {
         for local in look.directory_moves(it).iter().filter(|local| !it.adding.contains(&local.broker)) {

@@ -126,7 +126,7 @@ impl Manner {
 }
 
 pub(super) fn note_pause(report: &BalanceReport) {
-    if report.mode == Mode::On {
+    if report.mode == Mode::On && report.is_held != Some(false) {
         note("the balancer is paused, so that it keeps your choice; `chronik balance mode on` resumes it");
     }
 }
@@ -195,8 +195,13 @@ impl<'a> Plan<'a> {
             let settings = survey::changed_settings(client, None)?;
             client.set_broker_config(None, MODE, settings.get(MODE).map(String::as_str))
         };
-        if begun > 0 && !(resumes && client.persist(resume).is_ok()) {
-            note_pause(&report);
+        // A move of a pinned topic pauses nothing, and setting the mode would then release the pins.
+        let after =
+            (begun > 0).then(|| client.persist(survey::balance).unwrap_or(BalanceReport { is_held: None, ..report }));
+        if let Some(after) = after.filter(|it| it.is_held != Some(false))
+            && !(resumes && client.persist(resume).is_ok())
+        {
+            note_pause(&after);
         }
         if !refusals.is_empty() {
             return Err(format!("{}\n{} begun", refusals.join("\n"), count(begun, "other move")).into());

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_client::Client;
 
 use crate::broker::voters;
-use crate::survey::Survey;
+use crate::survey::{Broker, Survey};
 use crate::{Failure, note};
 
 /// What is said after the name of a partition that neither command can help.
@@ -30,9 +30,7 @@ pub(crate) fn move_voters(client: &mut Client, site: &str) -> Result<Vec<i32>, F
     let mut by_site = BTreeMap::<Option<&str>, usize>::new();
     before.iter().for_each(|voter| *by_site.entry(survey.site(*voter)).or_default() += 1);
     let live = survey.brokers.iter().filter(|broker| !broker.fenced && survey.site(broker.id) == Some(site));
-    let mut wanted: Vec<i32> = live.map(|broker| broker.id).collect();
-    wanted.sort_by_key(|broker| !before.contains(broker));
-    wanted.truncate(by_site.values().copied().fold(3, usize::max));
+    let wanted = in_most_racks(live.collect(), &before, by_site.values().copied().fold(3, usize::max));
     if by_site.len() > 2 {
         return Ok(before);
     } else if wanted.len() < 3 {
@@ -46,4 +44,29 @@ pub(crate) fn move_voters(client: &mut Client, site: &str) -> Result<Vec<i32>, F
         client.persist(|client| voters::set_vote(client, node, votes))?;
     }
     client.persist(voters::current)
+}
+
+/// Chooses up to `count` brokers: first those that vote already, and then each from a rack with the fewest.
+fn in_most_racks(mut brokers: Vec<&Broker>, voters: &[i32], count: usize) -> Vec<i32> {
+    let mut chosen: Vec<&Broker> = Vec::new();
+    while chosen.len() < count {
+        let rank =
+            |it: &Broker| (!voters.contains(&it.id), chosen.iter().filter(|other| other.rack == it.rack).count());
+        let Some(best) = (0..brokers.len()).min_by_key(|place| rank(brokers[*place])) else { break };
+        chosen.push(brokers.remove(best));
+    }
+    chosen.into_iter().map(|broker| broker.id).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_votes_go_to_different_racks() {
+        let broker =
+            |(id, rack): (i32, &str)| Broker { id, address: String::new(), rack: Some(rack.into()), fenced: false };
+        let brokers = Vec::from_iter((4..).zip(["a", "a", "a", "b", "c"]).map(broker));
+        assert_eq!(in_most_racks(brokers.iter().collect(), &[1, 2, 5], 3), [5, 7, 8]);
+    }
 }

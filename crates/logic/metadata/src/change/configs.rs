@@ -67,6 +67,9 @@ pub struct SetFeature {
 pub struct HoldBalancer {
     #[prost(bool, tag = "1")]
     pub is_held: bool,
+    /// Whether no topic is pinned any longer.
+    #[prost(bool, tag = "2")]
+    pub unpins: bool,
 }
 
 /// See [`super::Action::DeclareDefaults`].

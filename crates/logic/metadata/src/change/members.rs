@@ -45,9 +45,12 @@ pub struct SetSeats {
     /// Absent if the seats are the goal.
     #[prost(message, optional, tag = "2")]
     pub goal: Option<VoterGoal>,
+    /// Whether an operator has chosen the voters. That is never taken back.
+    #[prost(bool, tag = "3")]
+    pub are_chosen: bool,
 }
 
-/// The voters that a cluster had before one of them was removed, and should have again.
+/// The voters that a cluster had before one of them was removed or began to move, and should have again.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct VoterGoal {
     #[prost(uint32, tag = "1")]

@@ -46,7 +46,7 @@ fn samples() -> Vec<Action> {
         Action::CreateTopics(CreateTopics { topics: vec![topic] }),
         Action::DeleteTopics(DeleteTopics { ids: vec![id(7), Id { high: u64::MAX, low: 1 }], at_ms: 0 }),
         Action::CreatePartitions(CreatePartitions {
-            topics: vec![NewPartitions { topic_id: id(7), partitions: vec![partition(2)] }],
+            topics: vec![NewPartitions { topic_id: id(7), partitions: vec![partition(2)], pins: false }],
         }),
         Action::ChangePartitions(ChangePartitions {
             partitions: vec![leaderless.clone()],

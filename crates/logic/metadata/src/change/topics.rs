@@ -79,6 +79,9 @@ pub struct TopicRecord {
     pub tiers: BTreeMap<i32, Tier>,
     #[prost(message, optional, tag = "8")]
     pub listing: Option<Listing>,
+    /// See [`crate::image::Topic::is_pinned`].
+    #[prost(bool, tag = "9")]
+    pub is_pinned: bool,
 }
 
 /// See [`super::Action::CreateTopics`].
@@ -162,6 +165,9 @@ pub struct NewPartitions {
     /// The new partitions, in order; their indexes follow those of the existing ones.
     #[prost(message, repeated, tag = "2")]
     pub partitions: Vec<PartitionRecord>,
+    /// Whether the topic is pinned from now on, if it was not.
+    #[prost(bool, tag = "3")]
+    pub pins: bool,
 }
 
 /// See [`super::Action::CreatePartitions`].

@@ -12,6 +12,7 @@
 
 mod evacuate;
 mod even;
+mod heirs;
 mod hold;
 mod layout;
 mod loads;
@@ -108,20 +109,23 @@ impl Balancer {
         })
     }
 
-    /// Takes a new plan. Returns the elections that relieve draining brokers until their replicas have moved.
-    pub fn on_plan(&mut self, plan: Plan, image: &Image, rules: &Rules) -> Vec<Change> {
+    pub fn on_plan(&mut self, plan: Plan) {
         (self.plan, self.is_planning) = (Some(plan), false);
-        elections::relieve_draining(image, rules)
     }
 
-    /// Begins the planned moves that their brokers have room for. A move that no longer fits is dropped, and so are
-    /// these moves if the changes are not committed: the next plan has whatever is still needed.
+    /// Takes the leaderships from draining brokers, and then begins the planned moves that their brokers have room for.
+    /// A move that no longer fits is dropped, and so are these moves
+    /// if the changes are not committed: the next plan has whatever is still needed.
     pub fn begin_moves(&mut self, image: &Image, rules: &Rules, standings: &Standings, now: Monotonic) -> Vec<Change> {
-        if self.is_planning || self.plan.as_ref().is_none_or(|plan| plan.moves.is_empty()) {
+        if self.is_planning || self.plan.as_ref().is_none_or(|plan| plan.moves.is_empty() && plan.heirs.is_none()) {
             return Vec::new();
         }
         let circumstances = self.circumstances(image, rules, standings, now);
         let Some(plan) = self.plan.as_mut().filter(|plan| plan.assumed == circumstances) else { return Vec::new() };
+        match plan.heirs.as_ref().map(|heirs| elections::relieve_draining(image, rules, heirs)) {
+            Some(elections) if !elections.is_empty() => return elections,
+            Some(_) | None => plan.heirs = None,
+        }
         let (mut copies, mut begun, held) = (copies(image), Vec::new(), standings.held(image, now));
         plan.moves.retain(|planned| {
             let is_full = |broker| copies.get(broker).is_some_and(|n| *n >= circumstances.settings.copies_per_broker);
@@ -180,7 +184,7 @@ fn begin(image: &Image, planned: &Move, held: &BTreeSet<BrokerId>, rules: &Rules
     let policy = Policy::of(&topic.configs, rules);
     let mut after = reassign::retarget(image, topic, before, &planned.to, policy)?;
     if planned.goal == Goal::Placement || planned.goal == Goal::Leaders && !held.contains(&planned.to[0]) {
-        // At once: the return to preferred leaders would come later, and for up to a thousand at a time.
+        // At once: the return to preferred leaders would come later, and for thousands at a time.
         let reordered = Partition { partition_epoch: before.partition_epoch, ..after };
         after = elections::prefer(image, &reordered, policy)
             .unwrap_or(Partition { partition_epoch: after.partition_epoch, ..reordered });

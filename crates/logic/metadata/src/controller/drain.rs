@@ -5,13 +5,14 @@
 //! *Why* a config: the goal then survives controllers, and Kafka's tools can set and remove it.
 //! *Not here*: moving the replicas (`balancer`), removing the empty broker.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use model::{BrokerId, ReplicationDefaults, level};
 
 use super::offsets_topic;
 use crate::change::{ConfigChange, ConfigOwner};
-use crate::image::{Configs, DEMOTED, DRAINING, Image, Partition, is_true};
+use crate::image::{Configs, DEMOTED, DRAINING, Domain, Domains, Image, PLACEMENT, Partition, Topic, is_true};
 
 /// Checks a change of brokers' configs. `begun` has the drains that the same request has begun already.
 pub(super) fn check(image: &Image, change: &ConfigChange, begun: &mut Vec<BrokerId>) -> Result<(), String> {
@@ -39,24 +40,25 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
     if staying.is_empty() {
         return vec!["no other broker would be left".to_owned()];
     }
-    let racks = |brokers: &[BrokerId]| {
-        // A broker without a rack counts as a rack of its own.
-        let rack = |id: &BrokerId| image.brokers().get(id).and_then(|it| it.rack.as_ref()).ok_or(*id);
-        brokers.iter().map(rack).collect::<BTreeSet<_>>().len()
-    };
-    let (brokers_left, racks_left) = (staying.len(), racks(&staying));
+    let (brokers_left, domains) = (staying.len(), Domains::of(image));
+    let left = Left::of(&domains, broker, &staying);
     let mut obstacles = Vec::new();
-    if let Some(topics) = topics_with(image, broker, |it| it.target().len() > brokers_left) {
+    if let Some(topics) = topics_with(image, broker, |_, it| it.target().len() > brokers_left) {
         obstacles.push(format!(
             "the replication factor of {topics} is higher than the {brokers_left} broker(s) that would be left: add a broker first"
         ));
     }
-    let placements = image
-        .listed_topics()
-        .map(|topic| &*topic.configs)
-        .chain([&Configs::new()])
-        .filter_map(|it| image.placement(it))
-        .collect::<Vec<_>>();
+    let is_unplaced = |topic: &Topic| image.placement(&topic.configs).is_none();
+    let leaves_site = |topic: &Topic, it: &Partition| {
+        (left.near(it).0 + 1..=brokers_left).contains(&it.target().len()) && is_unplaced(topic)
+    };
+    if let Some(topics) = topics_with(image, broker, leaves_site) {
+        obstacles.push(format!(
+            "replicas of {topics} would have to go to another site: add a broker to this one, or set a {PLACEMENT} first"
+        ));
+    }
+    let configs = image.listed_topics().map(|topic| &*topic.configs);
+    let placements = Vec::from_iter(configs.chain([&Configs::new()]).filter_map(|it| image.placement(it)));
     let mut concerned = placements.iter().filter(|it| it.sites().iter().any(|of| image.is_in_site(broker, &of.site)));
     obstacles.extend(concerned.find_map(|placement| placement.check(image, |id| stays(&id)).err()));
     let defaults = staying.iter().filter_map(|id| image.defaults_of(*id)).reduce(ReplicationDefaults::highest);
@@ -68,10 +70,16 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
         let factor = factor.filter(|factor| usize::from(factor.unsigned_abs()) > brokers_left);
         obstacles.extend(factor.map(|factor| format!("{name} is {factor}, so that topics could not be created")));
     }
-    let loses_rack = |it: &Partition| {
-        (racks_left + 1..=brokers_left).contains(&it.target().len()) && racks(it.target()) > racks_left
+    let racks_left = Cell::new(0);
+    let loses_rack = |_: &Topic, it: &Partition| {
+        let (brokers, racks) = left.near(it);
+        let used = || BTreeSet::from_iter(it.target().iter().filter_map(|id| domains.location(*id).rack)).len();
+        let loses = (racks + 1..=brokers).contains(&it.target().len()) && used() > racks;
+        racks_left.set(if loses { racks } else { racks_left.get() });
+        loses
     };
     if let Some(topics) = topics_with(image, broker, loses_rack) {
+        let racks_left = racks_left.get();
         obstacles.push(format!("the replicas of {topics} are in more racks than the {racks_left} that would be left"));
     }
     let voters: Vec<BrokerId> = image.voters().values().map(|voter| voter.node_id).filter(stays).collect();
@@ -84,11 +92,40 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
     obstacles
 }
 
+/// What would be left of each site.
+struct Left<'a> {
+    domains: &'a Domains,
+    /// The numbers of brokers and of racks. A broker without a rack may stand in a further one.
+    by_site: Vec<(usize, usize)>,
+    /// Whether the drained broker is the last of its site. Its replicas may then go anywhere.
+    gives_up_site: bool,
+}
+
+impl<'a> Left<'a> {
+    fn of(domains: &'a Domains, drained: BrokerId, staying: &[BrokerId]) -> Left<'a> {
+        let of_site = |site| {
+            let there = staying.iter().filter(|id| domains.location(**id).site == site);
+            let racks = BTreeSet::from_iter(there.clone().map(|id| domains.location(*id).rack.ok_or(*id)));
+            (there.count(), racks.len())
+        };
+        let by_site = Vec::from_iter((0..domains.site_count()).map(of_site));
+        let gives_up_site = by_site.get(domains.location(drained).site).is_none_or(|(brokers, _)| *brokers == 0);
+        Left { domains, by_site, gives_up_site }
+    }
+
+    /// The numbers of brokers and of racks in the sites that the partition's replicas may go to.
+    fn near(&self, partition: &Partition) -> (usize, usize) {
+        let is_near = |site| self.gives_up_site || self.domains.count(Domain::Site(site), partition.target()) > 0;
+        let near = self.by_site.iter().enumerate().filter(|(site, _)| is_near(*site));
+        near.fold((0, 0), |sum, (_, (brokers, racks))| (sum.0 + brokers, sum.1 + racks))
+    }
+}
+
 /// Names the topics that have such a partition on the broker: the first few, and the number of the others.
-fn topics_with(image: &Image, broker: BrokerId, is_such: impl Fn(&Partition) -> bool) -> Option<String> {
-    let is_here = |partition: &Partition| partition.target().contains(&broker) && is_such(partition);
-    let mut topics =
-        image.listed_topics().filter(|topic| topic.partitions.values().any(|partition| is_here(partition)));
+fn topics_with(image: &Image, broker: BrokerId, is_such: impl Fn(&Topic, &Partition) -> bool) -> Option<String> {
+    let has_such =
+        |topic: &Topic| topic.partitions.values().any(|it| it.target().contains(&broker) && is_such(topic, it));
+    let mut topics = image.listed_topics().filter(|topic| has_such(topic));
     let named: Vec<&str> = topics.by_ref().take(3).map(|topic| &*topic.name).collect();
     match topics.count() {
         0 => (!named.is_empty()).then(|| named.join(", ")),

@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{BrokerId, PartitionId};
+use model::{BrokerId, Monotonic, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::balancer::Mode;
 use super::succession::{self, Policy};
 use super::unclean::{self, ReplicaReport, Reports};
-use super::{Decision, Rules};
+use super::{Decision, Rules, Standings};
 use crate::change::{Change, PartitionChange, Reason};
 use crate::image::{Image, Partition, Topic};
 
@@ -22,7 +22,9 @@ use crate::image::{Image, Partition, Topic};
 /// it is the preferred leader. Only partitions that the broker could lead right now count towards the imbalance.
 const IMBALANCE_PERCENT_MAX: usize = 10;
 /// Maximum number of elections in one round of balancing.
-const BALANCED_AT_ONCE_MAX: usize = 1000;
+const BALANCED_AT_ONCE_MAX: usize = 2500;
+/// Maximum number of elections in one round that relieves brokers. Such rounds do not wait for each other.
+const RELIEVED_AT_ONCE_MAX: usize = 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Election {
@@ -122,50 +124,99 @@ fn elect(image: &Image, before: &Partition, election: Election, policy: Policy) 
 
 /// Returns the partition's next record, led by its preferred leader. `None` if that broker cannot lead or already does.
 pub(super) fn prefer(image: &Image, before: &Partition, policy: Policy) -> Option<Partition> {
-    let preferred = before.replicas[0];
-    let lives = image.lives(preferred) && !before.offline.contains(&preferred);
-    let may_lead =
-        before.leader != Some(preferred) && before.isr.contains(&preferred) && lives && policy.suits(image, preferred);
-    may_lead.then(|| succession::successor(before, before.isr.clone(), Some(preferred), policy))
+    may_prefer(image, before, policy)
+        .then(|| succession::successor(before, before.isr.clone(), Some(before.replicas[0]), policy))
 }
 
-/// Moves leadership back to preferred leaders that lead too few of their partitions. One call moves at most
-/// `BALANCED_AT_ONCE_MAX` partitions, and leaves the rest to later calls. `held` brokers get none.
-pub fn balance(image: &Image, held: &BTreeSet<BrokerId>, rules: &Rules) -> Vec<Change> {
-    let busy = busy_brokers(image);
-    let mut by_preferred: BTreeMap<BrokerId, (usize, Vec<PartitionChange>)> = Default::default();
-    for topic in image.topics() {
-        let policy = Policy::of(&topic.configs, rules);
-        for (partition, before) in topic.partitions.iter() {
-            let (count, movable) = by_preferred.entry(before.replicas[0]).or_default();
-            *count += 1;
-            movable.extend(prefer(image, before, policy).map(|after| succession::change(topic.id, *partition, &after)));
+fn may_prefer(image: &Image, before: &Partition, policy: Policy) -> bool {
+    let preferred = before.replicas[0];
+    before.leader != Some(preferred)
+        && before.isr.contains(&preferred)
+        && image.lives(preferred)
+        && !before.offline.contains(&preferred)
+        && policy.suits(image, preferred)
+}
+
+/// Decides when leadership returns to preferred leaders: at intervals, and after a full round as soon as all brokers have
+/// applied it. So the brokers set the pace, and never have more than one round to work off.
+pub struct LeaderReturn {
+    last_round: Monotonic,
+    /// The version of the metadata after the last round, if that has left work.
+    continues_at: Option<u64>,
+}
+
+impl LeaderReturn {
+    pub fn new(now: Monotonic) -> LeaderReturn {
+        LeaderReturn { last_round: now, continues_at: None }
+    }
+
+    /// The next round, if one is due. `known_everywhere` is the version that every live broker has applied.
+    pub fn round(
+        &mut self,
+        image: &Image,
+        (rules, standings): (&Rules, &Standings),
+        known_everywhere: u64,
+        now: Monotonic,
+    ) -> Vec<Change> {
+        let continues = self.continues_at.is_some_and(|version| known_everywhere >= version);
+        if !rules.balance_interval.is_some_and(|interval| continues || now.since(self.last_round) >= interval) {
+            return Vec::new();
         }
+        let elected = returning(image, &standings.held(image, now), rules);
+        let is_full = elected.len() == BALANCED_AT_ONCE_MAX;
+        let changes = succession::changes(elected, Reason::Balanced);
+        (self.last_round, self.continues_at) = (now, is_full.then(|| image.version() + changes.len() as u64));
+        changes
+    }
+}
+
+/// One round of elections for preferred leaders that lead too few of their partitions. `held` brokers get none.
+pub(super) fn returning(image: &Image, held: &BTreeSet<BrokerId>, rules: &Rules) -> Vec<PartitionChange> {
+    let partitions = || {
+        image.topics().flat_map(|topic| {
+            let policy = Policy::of(&topic.configs, rules);
+            topic.partitions.iter().map(move |(index, partition)| (topic.id, *index, partition, policy))
+        })
+    };
+    let mut by_preferred = BTreeMap::<BrokerId, (usize, usize)>::new();
+    for (_, _, partition, policy) in partitions() {
+        let (count, movable) = by_preferred.entry(partition.replicas[0]).or_default();
+        *count += 1;
+        *movable += usize::from(may_prefer(image, partition, policy));
     }
     // The balancer's plan is even only if the preferred leaders do lead.
     let percent_max = if rules.balancer.under(image).mode == Some(Mode::On) { 0 } else { IMBALANCE_PERCENT_MAX };
+    let busy = busy_brokers(image);
     by_preferred.retain(|preferred, (count, movable)| {
         let is_welcome = !busy.contains(preferred) && !held.contains(preferred) && !image.is_draining(*preferred);
-        is_welcome && movable.len() * 100 > *count * percent_max
+        is_welcome && *movable * 100 > *count * percent_max
     });
-    let moved = by_preferred.into_values().flat_map(|(_, movable)| movable).take(BALANCED_AT_ONCE_MAX).collect();
-    succession::changes(moved, Reason::Balanced)
+    let wanted = partitions().take_while(|_| !by_preferred.is_empty());
+    let elected = wanted.filter(|it| by_preferred.contains_key(&it.2.replicas[0])).filter_map(|it| {
+        let (topic, index, before, policy) = it;
+        Some(succession::change(topic, index, &prefer(image, before, policy)?))
+    });
+    elected.take(BALANCED_AT_ONCE_MAX).collect()
 }
 
-pub(super) fn relieve_draining(image: &Image, rules: &Rules) -> Vec<Change> {
-    relieve(image, rules, image.topics(), |broker| image.is_draining(broker), Reason::Draining)
+/// The broker that shall lead each partition in the end.
+pub(super) type Heirs = BTreeMap<PartitionId, BrokerId>;
+
+pub(super) fn relieve_draining(image: &Image, rules: &Rules, heirs: &Heirs) -> Vec<Change> {
+    relieve(image, rules, (image.topics(), heirs), |broker| image.is_draining(broker), Reason::Draining)
 }
 
 /// A demoted broker leads only while no other replica is in sync.
 pub fn relieve_demoted(image: &Image, rules: &Rules) -> Vec<Change> {
-    relieve(image, rules, image.topics(), |broker| image.is_demoted(broker), Reason::Demoted)
+    relieve(image, rules, (image.topics(), &Heirs::new()), |broker| image.is_demoted(broker), Reason::Demoted)
 }
 
-/// Moves leadership from unfit brokers to the first other replica that is in sync, as far as one round allows.
+/// Moves leadership from unfit brokers to the heir, or else to the first other replica that is in sync, as far as one
+/// round allows. If the heir has yet to copy the partition, the leader stays until then, so that it changes only once.
 pub(super) fn relieve<'a>(
     image: &Image,
     rules: &Rules,
-    topics: impl Iterator<Item = &'a Arc<Topic>>,
+    (topics, heirs): (impl Iterator<Item = &'a Arc<Topic>>, &Heirs),
     is_unfit: impl Fn(BrokerId) -> bool,
     reason: Reason,
 ) -> Vec<Change> {
@@ -177,13 +228,17 @@ pub(super) fn relieve<'a>(
         let led = topic.partitions.iter().filter(|(_, it)| it.leader.is_some_and(|leader| unfit.contains(&leader)));
         led.filter_map(|(partition, before)| {
             let policy = Policy::of(&topic.configs, rules);
+            let heir = heirs.get(&PartitionId { topic_id: topic.id, partition: *partition });
+            if heir.is_some_and(|heir| !before.replicas.contains(heir) || before.is_new_on(*heir)) {
+                return None;
+            }
             let may_lead = |id: &&BrokerId| before.isr.contains(id) && !is_unfit(**id) && policy.suits(image, **id);
-            let new_leader = before.target().iter().find(may_lead)?;
+            let new_leader = heir.into_iter().chain(before.target()).find(may_lead)?;
             let after = succession::successor(before, before.isr.clone(), Some(*new_leader), policy);
             Some(succession::change(topic.id, *partition, &after))
         })
     });
-    succession::changes(elected.take(BALANCED_AT_ONCE_MAX).collect(), reason)
+    succession::changes(elected.take(RELIEVED_AT_ONCE_MAX).collect(), reason)
 }
 
 /// Returns the brokers that balancing skips for now: those with a live replica that is out of sync, and the leaders of

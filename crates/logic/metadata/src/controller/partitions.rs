@@ -125,7 +125,8 @@ fn increase(
     let allowed = AllowedChanges { may_change_topic_id: false, may_rotate_replicas: request.assignments.is_none() };
     placer.shard_spreader.spread(topic.id, &mut partitions, allowed);
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = topic.listing.first_epoch);
-    Ok(NewPartitions { topic_id: topic.id.into(), partitions })
+    let pins = request.assignments.is_some() && image.level() >= level::CHOICES;
+    Ok(NewPartitions { topic_id: topic.id.into(), partitions, pins })
 }
 
 fn replication_factor(topic: &Topic) -> usize {

@@ -1,9 +1,10 @@
 //! Chooses the brokers of new partitions: round robin, or as the client assigned them. `spread` chooses their shards.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: the replicas of a partition are on different brokers, and in different racks as far as possible; the
+//! *Invariants*: the replicas of a partition are on different brokers, and in different sites and racks as far as possible; the
 //! leaders and followers of a topic are spread evenly, and what is left over goes to the brokers that have the fewest.
 //! Only live brokers become leaders. Draining brokers get nothing. With a `replica.placement`, this holds within each site.
+//! Without one, replicas go only to the homes ([`Domains::homes`]), unless those have too few brokers or no live one.
 //! *Why* brokers that are not live also get replicas, if there are too few live ones: topics can be created while a
 //! broker restarts.
 //! *Why* the topics of users and of coordinators are counted apart: the balancer does so, and would move a new leader.
@@ -14,6 +15,7 @@
 mod ring;
 mod spread;
 
+use std::cell::OnceCell;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -21,13 +23,18 @@ use model::{BrokerId, TopicId, level};
 
 use super::names::COORDINATED;
 use crate::change::PartitionRecord;
-use crate::image::{Broker, Image, PLACEMENT, PartitionCountsByBroker, PartitionCountsByShard, Placement, Topic};
+use crate::image::{
+    Broker, Domains, Image, PLACEMENT, PartitionCountsByBroker, PartitionCountsByShard, Placement, Topic,
+};
 use ring::Ring;
 pub(super) use spread::AllowedChanges;
 use spread::ShardSpreader;
 
 pub(super) struct Placer {
     image: Image,
+    domains: Domains,
+    /// Found only when they are needed, because that takes a visit of every partition.
+    homes: OnceCell<Vec<bool>>,
     /// Includes the partitions that this request has already placed.
     counts: PartitionCountsByBroker,
     pub(super) shard_spreader: ShardSpreader,
@@ -38,7 +45,7 @@ impl Placer {
     pub(super) fn new(image: &Image) -> Placer {
         let shard_spreader = ShardSpreader::new(image.counts_by_shard().clone().with_topics(coordinated(image), -1));
         let counts = image.counts_by_broker().clone().with_topics(coordinated(image), -1);
-        Placer { image: image.clone(), counts, shard_spreader }
+        Placer { image: image.clone(), domains: Domains::of(image), homes: OnceCell::new(), counts, shard_spreader }
     }
 
     /// Places the topics of coordinators.
@@ -46,7 +53,7 @@ impl Placer {
         let by_shard = PartitionCountsByShard::new(image.brokers().values()).with_topics(coordinated(image), 1);
         let shard_spreader = ShardSpreader::new(by_shard);
         let counts = PartitionCountsByBroker::default().with_topics(coordinated(image), 1);
-        Placer { image: image.clone(), counts, shard_spreader }
+        Placer { image: image.clone(), domains: Domains::of(image), homes: OnceCell::new(), counts, shard_spreader }
     }
 
     /// Places `count` partitions, from index `first` on, with `replication_factor` replicas each.
@@ -70,7 +77,11 @@ impl Placer {
                 "The target replication factor of {replication_factor} cannot be reached because only {registered} broker(s) are registered{which}."
             ));
         }
-        let ring = self.ring(topic_id, self.staying());
+        let homes = self.homes.get_or_init(|| self.domains.homes(&self.image));
+        let is_at_home = |broker: &&Broker| homes[self.domains.location(broker.id).site];
+        let at_home = || self.staying().filter(is_at_home);
+        let homes_suffice = at_home().count() >= replicas && at_home().any(Broker::is_live);
+        let ring = self.ring(topic_id, self.staying().filter(|broker| !homes_suffice || is_at_home(broker)));
         let (chosen, live) = (ring.choose(usize::try_from(count).unwrap_or(0), replicas), ring.turns());
         let placed = (first..=i32::MAX).zip(chosen).map(|(partition, brokers)| {
             self.counts.count(&brokers, 1);
@@ -112,7 +123,7 @@ impl Placer {
 
     fn ring<'a>(&'a self, topic_id: TopicId, brokers: impl Iterator<Item = &'a Broker>) -> Ring<'a> {
         let of_topic = PartitionCountsByBroker::default().with_topics(self.image.topic(topic_id), 1);
-        Ring::new(brokers, &self.counts, topic_id, &of_topic)
+        Ring::new(brokers, &self.domains, &self.counts, topic_id, &of_topic)
     }
 }
 

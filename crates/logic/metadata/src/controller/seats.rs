@@ -1,20 +1,25 @@
 //! Which brokers should vote: the goal for the number of voters and their sites, and the steps towards it.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: the seats are the goal, as the cluster was created or as an operator has changed them. Only the removal
-//! of a broker with a seat makes the two differ; the image then keeps the goal until it is met again, or until an
-//! operator sets a vote. A vote moves by a promotion and then a demotion, so the voters never become fewer on the way.
+//! *Invariants*: the seats are the goal, as the cluster was created or as an operator has changed them. The removal of a
+//! broker with a seat, or a vote that leaves a crowded rack (`spread`), makes the two differ. The image then keeps the goal
+//! until it is met again, or until an operator sets a vote.
+//! A vote moves by a promotion and then a demotion, so the voters never become fewer on the way.
 //! *Not here*: when a promotion or demotion is safe (`voters`).
 //! *Why* a broker of another site stands in: two voters survive no failure, while three survive one.
 
+mod spread;
+
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use model::{BrokerId, level};
 
 use super::{MembersError, voters};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, SetConfigs, SetSeats, VoterGoal};
-use crate::image::{Configs, DRAINING, Image, PLACEMENT, Placement};
+use crate::image::{DRAINING, Domains, Image};
 use crate::request::Quorum;
+pub use spread::CrowdedVotes;
 
 /// Fewer voters survive no failure. A cluster that grows to this many brokers makes all of them voters.
 pub(super) const SEATS_MIN: usize = 3;
@@ -29,7 +34,7 @@ pub fn approach_voter_goal(image: &Image, quorum: &Quorum) -> Result<Option<Chan
     if let Some(promotion) = voters::promote_if_due(image, quorum) {
         return Ok(Some(promotion));
     }
-    let Some(goal) = image.voter_goal() else { return Ok(None) };
+    let Some(goal) = image.voter_goal() else { return Ok(spread::begin(image, quorum)) };
     let (before, count) = (image.seats(), goal.count as usize);
     let ready = Vec::from_iter(candidates(image, &before).filter(|node| voters::is_ready(image, quorum, *node)));
     let (mut seats, lacking) = (before.clone(), lacking_sites(image, goal, &before));
@@ -37,12 +42,17 @@ pub fn approach_voter_goal(image: &Image, quorum: &Quorum) -> Result<Option<Chan
         for _ in seats.len()..attainable(count, seats.len() + ready.len()) {
             seats.extend(best_replacement(image, goal, &seats, ready.iter().copied()));
         }
-    } else if seats.len() > count && !goal.sites.is_empty() {
+    } else if seats.len() > count && count >= SEATS_MIN {
+        let domains = Domains::of(image);
         let is_surplus = |node: &BrokerId| {
             let site = site(image, *node);
-            seats_in(image, &before, site) > goal.sites.iter().filter(|wanted| *wanted == site).count()
+            goal.sites.is_empty()
+                || seats_in(image, &before, site) > goal.sites.iter().filter(|wanted| *wanted == site).count()
         };
-        let cost = |node: &BrokerId| (image.voter(*node).is_some(), image.lives(*node), *node == quorum.leader);
+        let cost = |node: &BrokerId| {
+            let in_rack = domains.location(*node).rack.map(|_| domains.crowding(*node, before.iter()).in_rack);
+            (image.voter(*node).is_some(), image.lives(*node), Reverse(in_rack), *node == quorum.leader)
+        };
         let Some(stand_in) = before.iter().copied().filter(is_surplus).min_by_key(cost) else { return Ok(None) };
         seats.remove(&stand_in);
         match image.voter(stand_in) {
@@ -94,10 +104,7 @@ pub(super) fn vacate(image: &Image, node: BrokerId) -> (Seats, Vec<Change>) {
 
 /// The goal that these seats meet; `None` if they survive as many failures without one of them.
 fn goal_of(image: &Image, seats: &Seats) -> Option<VoterGoal> {
-    // Without placements, a rack such as `r1` is only a rack, and any other serves as well.
-    let has_sites = seats.len() >= SEATS_MIN
-        && (placements(image).next().is_some()
-            || image.brokers().values().any(|broker| broker.site() != broker.rack.as_deref()));
+    let has_sites = seats.len() >= SEATS_MIN && image.has_sites();
     let sites = seats.iter().filter(|_| has_sites).map(|node| site(image, *node).to_owned()).collect();
     (!is_one_too_many(seats.len())).then_some(VoterGoal { count: seats.len() as u32, sites })
 }
@@ -106,8 +113,18 @@ fn is_one_too_many(voters: usize) -> bool {
     voters > SEATS_MIN && voters.is_multiple_of(2)
 }
 
-pub(super) fn set_seats(seats: &Seats, goal: Option<VoterGoal>) -> Change {
-    Change::new(Action::SetSeats(SetSeats { seats: seats.iter().map(|node| node.0).collect(), goal }))
+fn set_seats(seats: &Seats, goal: Option<VoterGoal>) -> Change {
+    Change::new(Action::SetSeats(SetSeats {
+        seats: seats.iter().map(|node| node.0).collect(),
+        goal,
+        are_chosen: false,
+    }))
+}
+
+/// Makes the seats the goal, on an operator's word.
+pub(super) fn choose_seats(image: &Image, seats: &Seats) -> Change {
+    let (seats, are_chosen) = (seats.iter().map(|node| node.0).collect(), image.level() >= level::CHOICES);
+    Change::new(Action::SetSeats(SetSeats { seats, goal: None, are_chosen }))
 }
 
 /// The learners that could get a seat.
@@ -121,7 +138,7 @@ fn attainable(goal: usize, brokers: usize) -> usize {
     if brokers >= goal { goal } else { brokers.saturating_sub(usize::from(brokers.is_multiple_of(2))) }
 }
 
-/// Prefers a site that lacks a voter, then a rack without a voter, then the site with the fewest.
+/// Prefers a site that lacks a voter, then the rack with the fewest voters, then the site with the fewest.
 fn best_replacement(
     image: &Image,
     goal: &VoterGoal,
@@ -129,10 +146,10 @@ fn best_replacement(
     nodes: impl Iterator<Item = BrokerId>,
 ) -> Option<BrokerId> {
     let lacking = lacking_sites(image, goal, seats);
-    let rack = |node: BrokerId| image.brokers().get(&node).and_then(|broker| broker.rack.as_ref());
+    let domains = Domains::of(image);
     nodes.filter(|node| !seats.contains(node)).min_by_key(|node| {
-        let (site, shares_rack) = (site(image, *node), seats.iter().any(|seat| rack(*seat) == rack(*node)));
-        (!lacking.contains(&site), shares_rack, seats_in(image, seats, site))
+        let crowding = domains.crowding(*node, seats.iter());
+        (!lacking.contains(&site(image, *node)), crowding.in_rack, crowding.in_site)
     })
 }
 
@@ -156,16 +173,10 @@ fn seats_in(image: &Image, seats: &Seats, wanted: &str) -> usize {
     seats.iter().filter(|seat| site(image, **seat) == wanted).count()
 }
 
-/// The default placement, and those of topics.
-fn placements(image: &Image) -> impl Iterator<Item = Placement> {
-    let placed = image.topics().filter(|topic| topic.configs.contains_key(PLACEMENT));
-    image.placement(&Configs::new()).into_iter().chain(placed.filter_map(|topic| image.placement(&topic.configs)))
-}
-
 /// The sites that placements name, but that lead nothing.
 fn standby_sites(image: &Image) -> BTreeSet<String> {
     let (mut leading, mut others) = (BTreeSet::new(), BTreeSet::new());
-    for placement in placements(image) {
+    for placement in image.placements() {
         let mut sites = placement.sites().iter().map(|it| it.site.clone());
         leading.extend(sites.next());
         others.extend(sites);
@@ -198,6 +209,7 @@ pub enum VoterGap {
         votes: usize,
         voters: usize,
     },
+    Crowded(CrowdedVotes),
 }
 
 pub fn voter_gaps(image: &Image) -> Vec<VoterGap> {
@@ -216,6 +228,7 @@ pub fn voter_gaps(image: &Image) -> Vec<VoterGap> {
     } else if is_one_too_many(voters) {
         gaps.push(VoterGap::Even { voters });
     }
+    gaps.extend(spread::crowded(image, &voting).map(VoterGap::Crowded));
     for site in standby_sites(image) {
         let votes = seats_in(image, &voting, &site);
         gaps.extend((2 * votes >= voters).then_some(VoterGap::Standby { site, votes, voters }));

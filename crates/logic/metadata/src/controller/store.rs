@@ -5,7 +5,7 @@
 
 use model::level;
 
-use super::elections::relieve;
+use super::elections::{Heirs, relieve};
 use super::{Decision, Rules};
 use crate::change::{Action, Change, Reason, SetConfigs};
 use crate::image::{Image, KnownStore, is_tiered};
@@ -21,7 +21,7 @@ pub fn set_store(image: &Image, previous: Option<&KnownStore>, store: &KnownStor
 
 pub fn relieve_storeless(image: &Image, rules: &Rules) -> Vec<Change> {
     let tiered = image.topics().filter(|topic| is_tiered(&topic.configs));
-    relieve(image, rules, tiered, |broker| image.lacks_store(broker), Reason::WithoutStore)
+    relieve(image, rules, (tiered, &Heirs::new()), |broker| image.lacks_store(broker), Reason::WithoutStore)
 }
 
 /// The changes with which a cluster begins that was restored from a backup: see [`Image::adoptions_ended`].

@@ -227,7 +227,7 @@ impl Cluster {
                 let request = ConfigAlteration { target: ConfigTarget::Topic(name), operations: vec![operation] };
                 self.conclude(&alter_configs(&self.image, &[request], &rules).changes);
             }
-            _ => self.conclude(&balance(&self.image, &Default::default(), &rules)),
+            _ => self.conclude(&balance(&self.image, &rules)),
         }
     }
 
@@ -449,4 +449,9 @@ fn a_broker_with_a_failed_disk_leads_only_where_no_other_replica_is_in_sync() {
     assert!(hand_over(&image, BrokerId(1), epoch, &rules()).changes.is_empty(), "said again, it changes nothing");
     let stale = BrokerEpoch(epoch.0 - 1);
     assert!(hand_over(&image, BrokerId(1), stale, &rules()).outcome.is_err());
+}
+
+/// One round of the return to preferred leaders.
+fn balance(image: &Image, rules: &Rules) -> Vec<Change> {
+    succession::changes(elections::returning(image, &Default::default(), rules), crate::change::Reason::Balanced)
 }

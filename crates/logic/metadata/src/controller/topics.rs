@@ -206,7 +206,8 @@ pub(super) fn create_topic(
     let first_epoch = if rules.injected.restart_leader_epochs { 0 } else { image.epoch_floor(&request.name) };
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = first_epoch);
     let listing = Listing { first_epoch, ..Listing::default() }.recorded();
-    Ok(TopicRecord { id: id.into(), name: request.name.clone(), partitions, configs, listing, ..Default::default() })
+    let (name, is_pinned) = (request.name.clone(), !request.assignments.is_empty() && image.level() >= level::CHOICES);
+    Ok(TopicRecord { id: id.into(), name, partitions, configs, listing, is_pinned, ..Default::default() })
 }
 
 fn check_configs(

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::Decision;
 use super::members::{self, MembersError};
-use super::seats::{SEATS_MIN, set_seats};
+use super::seats::{SEATS_MIN, choose_seats};
 use crate::change::{Action, BindVoter, Change, MemberStep};
 use crate::image::{Image, Member};
 use crate::request::{Quorum, QuorumVoter};
@@ -65,7 +65,7 @@ pub fn set_vote(
     let member = image.member_on(node).filter(|member| member.directory_id.unwrap_or_default() == directory_id);
     let mut seats = image.seats();
     if votes && image.voter(node).is_some() && member.is_some() && image.voter_goal().is_some() {
-        return Decision { outcome: Ok(()), changes: vec![set_seats(&seats, None)] };
+        return Decision { outcome: Ok(()), changes: vec![choose_seats(image, &seats)] };
     }
     let change = members::check_level(image).and_then(|()| match (votes, image.voter(node).is_some(), member) {
         (true, true, _) => Err(MembersError::AlreadyVoter(node)),
@@ -84,7 +84,8 @@ pub fn set_vote(
     });
     match change {
         Ok(change) => {
-            let new_goal = image.voter_goal().map(|_| set_seats(&seats, None));
+            let new_goal =
+                (image.voter_goal().is_some() || !image.are_voters_chosen()).then(|| choose_seats(image, &seats));
             Decision { outcome: Ok(()), changes: [change].into_iter().chain(new_goal).collect() }
         }
         Err(error) => Decision::nothing(Err(error)),
@@ -136,6 +137,11 @@ pub(super) fn demote(
 pub(super) fn is_ready(image: &Image, quorum: &Quorum, node: BrokerId) -> bool {
     let has_caught_up = |learner: &QuorumVoter| learner.node == node && is_recent(learner.caught_up_ms_ago);
     image.lives(node) && quorum.learners.iter().any(has_caught_up)
+}
+
+/// Whether a broker votes, and has just answered the controller.
+pub(super) fn answers(quorum: &Quorum, node: BrokerId) -> bool {
+    quorum.voters.iter().any(|voter| voter.node == node && is_recent(voter.heard_ms_ago))
 }
 
 fn check_majority(quorum: &Quorum, voters: Vec<BrokerId>) -> Result<(), MembersError> {

@@ -84,10 +84,7 @@ impl Image {
             Action::AllocateProducerIds(block) => self.allocate_producer_ids(block),
             Action::SetFeature(feature) => self.set_feature(feature, delta),
             Action::FenceBrokers(fence) => self.fence(fence, delta),
-            Action::HoldBalancer(hold) => {
-                self.is_assigned_by_hand = hold.is_held;
-                Ok(())
-            }
+            Action::HoldBalancer(hold) => self.hold_balancer(*hold),
             Action::DeclareDefaults(declare) => {
                 delta.broker_configs.insert(None);
                 self.declare_defaults(declare)
@@ -150,6 +147,7 @@ impl Image {
             if new.partitions.first().is_some_and(|first| first.partition != topic.partition_count()) {
                 return Err(format!("topic {} has {} partitions already", topic.name, topic.partition_count()));
             }
+            topic.is_pinned |= new.pins;
             for (record, partition) in new.partitions.iter().zip(added) {
                 topic.partitions.insert(record.partition, Arc::new(partition));
                 delta.partitions.insert(PartitionId { topic_id: topic.id, partition: record.partition });
@@ -372,6 +370,7 @@ impl From<&TopicRecord> for Topic {
             deleted_at_ms: None,
             restored_from: record.restored_from.map(Into::into),
             listing: record.listing.clone().unwrap_or_default(),
+            is_pinned: record.is_pinned,
         }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use model::BrokerId;
 
 use super::{Image, Topic};
+use crate::change::HoldBalancer;
 
 /// The config of a single broker that asks for its replicas to be moved away.
 pub const DRAINING: &str = "broker.draining";
@@ -80,9 +81,20 @@ impl Image {
         self.broker_configs(Some(broker)).and_then(|configs| configs.get(name)).is_some_and(|value| is_true(value))
     }
 
-    /// Whether an operator has assigned replicas since the last broker was added, and since the balancer's mode was set.
+    /// Whether an operator has moved replicas since the last broker was added, and since the balancer's mode was set.
     pub fn is_assigned_by_hand(&self) -> bool {
         self.is_assigned_by_hand
+    }
+
+    pub(super) fn hold_balancer(&mut self, HoldBalancer { is_held, unpins }: HoldBalancer) -> Result<(), String> {
+        self.is_assigned_by_hand = is_held;
+        let unpinned = Vec::from_iter(self.topics().filter(|topic| unpins && topic.is_pinned).map(|topic| topic.id));
+        unpinned.into_iter().try_for_each(|id| {
+            self.change_topic(id, |topic| {
+                topic.is_pinned = false;
+                Ok(())
+            })
+        })
     }
 
     /// The newest metadata level of the build that created the cluster; 0 if that was below level 6.

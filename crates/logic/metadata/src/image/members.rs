@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::BrokerId;
+use model::{BrokerId, level};
 use uuid::Uuid;
 
 use super::{Delta, Image};
@@ -51,6 +51,7 @@ pub(super) struct Members {
     /// Empty until the members first change.
     pub(super) seats: BTreeSet<BrokerId>,
     pub(super) goal: Option<VoterGoal>,
+    pub(super) are_chosen: bool,
 }
 
 impl Members {
@@ -102,9 +103,15 @@ impl Image {
         self.members.goal.as_ref()
     }
 
+    /// Whether an operator has added or removed a voter. Earlier releases kept no record, so their operators may have.
+    pub fn are_voters_chosen(&self) -> bool {
+        self.members.are_chosen || self.created_level().min(self.level()) < level::CHOICES
+    }
+
     pub(super) fn set_seats(&mut self, set: &SetSeats) {
         let members = Arc::make_mut(&mut self.members);
         (members.seats, members.goal) = (set.seats.iter().copied().map(BrokerId).collect(), set.goal.clone());
+        members.are_chosen |= set.are_chosen;
     }
 
     /// Whether a member with this raft id has been removed, as opposed to one that a later entry admits.

@@ -58,6 +58,7 @@ impl Image {
         // An initial voter that has never connected has nothing, and joins like any new broker.
         let learners = others.filter(|member| member.directory_id.is_some()).map(|member| (member.raft_id, *member));
         let mut members = Members { learners: learners.collect(), seats: self.seats(), ..Members::initial([me]) };
+        members.are_chosen = self.members.are_chosen;
         if members.seats.insert(me.node_id)
             && let Some(replaced) = lost.iter().rfind(|node| members.seats.contains(node))
         {

@@ -8,7 +8,7 @@ use std::fmt;
 
 use model::BrokerId;
 
-use super::{Broker, BrokerList, Configs, Image, Partition};
+use super::{Broker, BrokerList, Configs, Image};
 
 /// The config of a topic, and its default for all brokers.
 pub const PLACEMENT: &str = "replica.placement";
@@ -132,6 +132,12 @@ impl Image {
         Some(placement.led_by(of_all(ACTIVE_SITE).map_or("", |site| site.trim())))
     }
 
+    /// The default placement, and those of topics.
+    pub fn placements(&self) -> impl Iterator<Item = Placement> {
+        let placed = self.topics().filter(|topic| topic.configs.contains_key(PLACEMENT));
+        self.placement(&Configs::new()).into_iter().chain(placed.filter_map(|topic| self.placement(&topic.configs)))
+    }
+
     pub fn site(&self, broker: BrokerId) -> Option<&str> {
         self.brokers().get(&broker)?.site()
     }
@@ -142,17 +148,6 @@ impl Image {
 
     pub fn share_site(&self, one: BrokerId, other: BrokerId) -> bool {
         self.site(one) == self.site(other)
-    }
-
-    /// Whether two replicas share the largest failure domain whose loss leaves the partition a replica: a site, or else a
-    /// rack. A broker without a rack is a domain of its own.
-    pub fn fail_together(&self, partition: &Partition, one: BrokerId, other: BrokerId) -> bool {
-        let rack = |broker| self.brokers().get(&broker)?.rack.as_deref();
-        if partition.replicas.iter().any(|broker| !self.share_site(one, *broker)) {
-            return self.site(one).is_some() && self.share_site(one, other);
-        }
-        let spans_racks = partition.replicas.iter().any(|broker| rack(*broker) != rack(one));
-        spans_racks && rack(one).is_some() && rack(one) == rack(other)
     }
 }
 

@@ -60,6 +60,8 @@ struct ImageRecord {
     seats: Vec<i32>,
     #[prost(message, optional, tag = "60")]
     voter_goal: Option<change::VoterGoal>,
+    #[prost(bool, tag = "61")]
+    are_voters_chosen: bool,
     #[prost(message, optional, tag = "15")]
     access: Option<ChangeAccess>,
     #[prost(message, repeated, tag = "16")]
@@ -176,6 +178,7 @@ impl Image {
             learners: self.learners().values().map(MemberRecord::of).collect(),
             seats: self.members.seats.iter().map(|node| node.0).collect(),
             voter_goal: self.members.goal.clone(),
+            are_voters_chosen: self.members.are_chosen,
             brokers: self.brokers.values().map(|broker| BrokerRecord::of(broker)).collect(),
             topics: self
                 .topics
@@ -230,6 +233,7 @@ impl ImageRecord {
         }
         members.seats = self.seats.iter().copied().map(BrokerId).collect();
         members.goal.clone_from(&self.voter_goal);
+        members.are_chosen = self.are_voters_chosen;
         image.is_assigned_by_hand = self.is_assigned_by_hand;
         let hidden = self.hidden_topics.iter().map(|hidden| (&hidden.topic, Some(hidden.deleted_at_ms)));
         for (topic, deleted_at_ms) in self.topics.iter().map(|topic| (topic, None)).chain(hidden) {
@@ -301,6 +305,7 @@ fn topic_record(image: &Image, topic: &Topic) -> TopicRecord {
         directory: (topic.directory != topic.name).then(|| topic.directory.to_string()),
         restored_from: topic.restored_from.map(Into::into),
         listing: topic.listing.recorded(),
+        is_pinned: topic.is_pinned,
         tiers: image.tiers_of(topic.id).map(|(id, tier)| (id.partition, Tier::clone(tier))).collect(),
     }
 }

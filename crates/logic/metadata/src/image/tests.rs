@@ -44,7 +44,7 @@ fn fit(image: &Image, kind: u8, pick: usize, value: u8) -> Option<Action> {
         8 => Action::RenameTopic(RenameTopic { id: picked?.id.into(), name: format!("r{low}") }),
         3 => {
             let first = picked?.partition_count();
-            let new = NewPartitions { topic_id: picked?.id.into(), partitions: vec![partition(first)] };
+            let new = NewPartitions { topic_id: picked?.id.into(), partitions: vec![partition(first)], pins: false };
             Action::CreatePartitions(CreatePartitions { topics: vec![new] })
         }
         4 => {
@@ -178,7 +178,7 @@ fn a_command_that_contradicts_the_image_is_refused() {
         Action::RenameTopic(RenameTopic { id: Id { high: 1, low: 3 }, name: "new".into() }),
         Action::DeleteTopics(DeleteTopics { ids: vec![topic_id, topic_id], at_ms: 0 }),
         Action::CreatePartitions(CreatePartitions {
-            topics: vec![NewPartitions { topic_id, partitions: vec![partition(3)] }],
+            topics: vec![NewPartitions { topic_id, partitions: vec![partition(3)], pins: false }],
         }),
         Action::ChangePartitions(ChangePartitions {
             partitions: vec![PartitionChange { topic_id, partition: epoch_gap }],

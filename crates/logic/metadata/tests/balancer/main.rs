@@ -4,6 +4,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+mod domains;
+mod fleets;
+mod leaders;
+mod pauses;
 mod rig;
 
 use std::collections::BTreeSet;
@@ -13,7 +17,6 @@ use metadata::controller::CONSUMER_OFFSETS;
 use metadata::controller::balancer::{MODE, Mode};
 use metadata::image::{DRAINING, Partition};
 use model::{BrokerId, PartitionId};
-use proptest::prelude::*;
 
 use rig::{ABSENCE, Rig};
 
@@ -268,33 +271,4 @@ fn a_stuck_drain_says_why_and_goes_on_when_it_can() {
     rig.start(4, "");
     rig.settle();
     assert_eq!((rig.replicas("")[3], rig.describe().stuck_count), (0, 0));
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
-
-    #[test]
-    fn any_cluster_comes_to_rest_and_no_partition_loses_a_rack_or_a_replica(
-        racks in prop::collection::vec(prop::sample::select(&["a", "b", "c", "d"][..]), 4..9),
-        topics in prop::collection::vec((1..12, 1..4_i16), 1..6),
-        loads in prop::collection::vec((0..4_u64, 0..4_u64), 0..40),
-    ) {
-        let mut rig = Rig::new(&racks[..3]);
-        for (number, (partitions, factor)) in topics.into_iter().enumerate() {
-            rig.create(&[format!("t{number}")], partitions, factor);
-        }
-        let loads = loads.into_iter().map(|(size, rate)| (size.pow(3) * GIB, rate.pow(3) << 20));
-        rig.loads = rig.partitions().map(|(id, _)| id).zip(loads).collect();
-        let shapes = |rig: &Rig| Vec::from_iter(rig.partitions().map(|(_, it)| (it.replicas.len(), racks_of(rig, it))));
-        let before = shapes(&rig);
-        (4..).zip(&racks[3..]).for_each(|(broker, rack)| rig.start(broker, rack));
-        // The smoothed rates rise for many minutes, and may call for another move until then.
-        rig.run(1_200);
-        rig.settle();
-        let version = rig.image.version();
-        rig.run(300);
-        prop_assert_eq!(rig.image.version(), version);
-        let rack_count = racks.iter().collect::<BTreeSet<_>>().len();
-        prop_assert_eq!(shapes(&rig), Vec::from_iter(before.iter().map(|(count, _)| (*count, rack_count.min(*count)))));
-    }
 }

@@ -7,7 +7,7 @@ use metadata::change::{Action, Change, SetFeature};
 use metadata::controller::balancer::*;
 use metadata::controller::*;
 use metadata::image::{Endpoint, Image, Member, Partition, PeerAddress};
-use metadata::request::{AlterConfigs, Heartbeat, ReassignPartitions, Reply, Request};
+use metadata::request::{AlterConfigs, CreateTopics, Heartbeat, ReassignPartitions, Reply, Request};
 use model::{BrokerId, IsrAnswer, IsrMember, IsrProposal, Monotonic, PartitionId, TopicId, level};
 use uuid::Uuid;
 
@@ -26,6 +26,7 @@ pub(super) struct Rig {
     pub(super) copied: usize,
     pub(super) elected: usize,
     balancer: Balancer,
+    leader_return: LeaderReturn,
     now: Monotonic,
 }
 
@@ -55,8 +56,18 @@ impl Rig {
         let balancer = Balancer::new(now);
         let voter = |id: i32| Member { raft_id: id as u64 + 1, node_id: BrokerId(id), directory_id: None };
         let image = Image::empty("cluster", (1..=3).map(voter));
-        let mut rig = Rig { image, rules, loads, disks, copied: 0, elected: 0, balancer, now };
-        let raise = SetFeature { name: level::FEATURE.to_owned(), level: level::BALANCE };
+        let mut rig = Rig {
+            image,
+            rules,
+            loads,
+            disks,
+            copied: 0,
+            elected: 0,
+            balancer,
+            leader_return: LeaderReturn::new(now),
+            now,
+        };
+        let raise = SetFeature { name: level::FEATURE.to_owned(), level: level::NEWEST };
         rig.apply(&[Change::new(Action::SetFeature(raise))]);
         (1..).zip(racks).for_each(|(broker, rack)| rig.start(broker, rack));
         rig
@@ -133,6 +144,22 @@ impl Rig {
         self.apply(&decision.changes);
     }
 
+    /// Creates a topic whose partitions all have these replicas.
+    pub(super) fn pin(&mut self, name: &str, partitions: i32, replicas: &[i32]) {
+        let brokers = Vec::from_iter(replicas.iter().copied().map(BrokerId));
+        let assignments = (0..partitions).map(|partition| ManualAssignment { partition, brokers: brokers.clone() });
+        let (name, assignments) = (name.to_owned(), assignments.collect());
+        let topic =
+            NewTopic { name, partitions: -1, replication_factor: -1, assignments, restored: None, configs: vec![] };
+        let id = TopicId(Uuid::from_u64_pair(1, self.image.topic_count() as u64));
+        let decision = create_topics(&self.image, std::slice::from_ref(&topic), &[id], &self.rules);
+        assert!(decision.outcome[0].1.is_ok());
+        self.conclude(
+            CreateTopics { topics: vec![topic], validate_only: false }.into(),
+            decision.map(Reply::CreateTopics),
+        );
+    }
+
     pub(super) fn grow(&mut self, name: &str, count: i32) {
         let increase = PartitionIncrease { name: name.to_owned(), count, assignments: None };
         let decision = create_partitions(&self.image, &[increase], &self.rules);
@@ -161,9 +188,9 @@ impl Rig {
         result
     }
 
-    fn conclude(&mut self, request: Request, Decision { outcome, mut changes }: Decision<Reply>) {
-        changes.extend(hold_balancer(&self.image, &request, &outcome));
-        self.apply(&changes);
+    fn conclude(&mut self, request: Request, decision: Decision<Reply>) {
+        self.apply(hold_balancer(&self.image, &request, &decision).as_slice());
+        self.apply(&decision.changes);
     }
 
     pub(super) fn run(&mut self, seconds: u64) {
@@ -187,12 +214,12 @@ impl Rig {
         let (standings, rules) = (self.standings(), self.rules);
         if Duration::from_nanos(self.now.0).as_millis().is_multiple_of(INTERVAL.as_millis()) {
             self.report(INTERVAL);
-            self.apply(&balance(&self.image, &Default::default(), &rules));
             self.catch_up(self.partitions().map(|(id, _)| id).collect());
         }
+        let elections = self.leader_return.round(&self.image, (&rules, &standings), self.image.version(), self.now);
+        self.apply(&elections);
         if let Some(situation) = self.balancer.situation(&self.image, &rules, &standings, self.now) {
-            let elections = self.balancer.on_plan(plan(&situation), &self.image, &rules);
-            self.apply(&elections);
+            self.balancer.on_plan(plan(&situation));
         }
         self.apply(&advance_reassignments(&self.image, &rules));
         let moves = self.balancer.begin_moves(&self.image, &rules, &standings, self.now);

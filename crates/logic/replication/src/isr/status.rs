@@ -63,10 +63,18 @@ impl ReplicaStatus<'_> {
         })
     }
 
-    /// The progress of the replica that would lead if this site were lost: the furthest one in another site.
-    pub fn best_standby_progress(&self, log_end: i64) -> Option<FollowerProgress> {
-        let elsewhere = self.0.others.iter().filter(|replica| replica.mode != Mode::Local);
-        elsewhere.max_by_key(|replica| replica.flushed_end).map(|replica| self.0.progress(replica, log_end))
+    /// The number of committed records that no replica in another site has, and the append time of the oldest, if it is
+    /// known. While the placement's other sites have no replica yet, those are all records.
+    #[inline]
+    pub fn failover_loss(&self, offsets: &ReplicaOffsets) -> (i64, Option<Monotonic>) {
+        let elsewhere = self.0.others.iter().filter(|it| it.mode != Mode::Local && !it.fails_with_leader);
+        let best = elsewhere.max_by_key(|replica| replica.flushed_end);
+        if best.is_none() && !self.0.wants_standby {
+            return (0, None);
+        }
+        let progress = best.map(|replica| self.0.progress(replica, offsets.log_end().0));
+        let kept_end = progress.and_then(|it| it.flushed_end).unwrap_or(0).max(offsets.log_start().0);
+        ((offsets.high_watermark().0 - kept_end).max(0), progress.and_then(|it| it.lacking_since))
     }
 
     /// Whether the high watermark waits for this follower.

@@ -105,6 +105,7 @@ impl Model {
         Assignment {
             partition_epoch: PartitionEpoch(partition_epoch),
             reassigned_epoch: PartitionEpoch(0),
+            wants_standby: false,
             replicas: replicas.collect(),
         }
     }

@@ -23,9 +23,7 @@ impl Machine {
         self.watch_leadership();
         if self.controller_term == Some(term) {
             self.sync_controller_state(now);
-            let rules = self.rules();
-            let elections = self.controller_state.balancer.on_plan(plan, &self.proposed, &rules);
-            let _ = self.propose_all(&elections);
+            self.controller_state.balancer.on_plan(plan);
         }
     }
 

@@ -12,8 +12,9 @@ use std::time::Duration;
 use metadata::change::{Action, Change};
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    Liveness, MembersError, advance_reassignments, approach_voter_goal, balance, compact_offsets_topic, end_adoptions,
-    fence_brokers, raise_level_if_due, recompute_leaders, relieve_cut_off, relieve_demoted, relieve_storeless,
+    LeaderReturn, Liveness, MembersError, advance_reassignments, approach_voter_goal, compact_offsets_topic,
+    end_adoptions, fence_brokers, raise_level_if_due, recompute_leaders, relieve_cut_off, relieve_demoted,
+    relieve_storeless,
 };
 use metadata::image::{Image, Member};
 use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
@@ -38,7 +39,7 @@ pub(super) struct ControllerState {
     pub(super) liveness: Liveness,
     pub(super) balancer: Balancer,
     began: Monotonic,
-    balanced: Monotonic,
+    leader_return: LeaderReturn,
     relieved: Monotonic,
     members: BTreeMap<u64, MemberHeard>,
 }
@@ -57,8 +58,8 @@ impl Default for ControllerState {
 
 impl ControllerState {
     fn new(term: u64, liveness: Liveness, now: Monotonic) -> ControllerState {
-        let (balancer, members) = (Balancer::new(now), BTreeMap::new());
-        ControllerState { term, liveness, balancer, began: now, balanced: now, relieved: now, members }
+        let (balancer, leader_return, members) = (Balancer::new(now), LeaderReturn::new(now), BTreeMap::new());
+        ControllerState { term, liveness, balancer, began: now, leader_return, relieved: now, members }
     }
 }
 
@@ -172,12 +173,10 @@ impl Machine {
             let _ = self.propose_all(&relieve_demoted(&self.proposed, &self.rules()));
         }
         self.begin_planned_moves(now);
-        let is_due = |interval: &Duration| now.since(self.controller_state.balanced) >= *interval;
-        if self.rules.balance_interval.as_ref().is_some_and(is_due) {
-            self.controller_state.balanced = now;
-            let moves = balance(&self.proposed, &self.standings.held(&self.proposed, now), &self.rules());
-            let _ = self.propose_all(&moves);
-        }
+        let (rules, ControllerState { liveness, leader_return, .. }) = (self.rules(), &mut self.controller_state);
+        let known_everywhere = liveness.known_everywhere(&self.proposed);
+        let elections = leader_return.round(&self.proposed, (&rules, &self.standings), known_everywhere, now);
+        let _ = self.propose_all(&elections);
     }
 
     /// When this node was last deaf. As the controller, it is deaf while it hears no majority of the voters, which answer

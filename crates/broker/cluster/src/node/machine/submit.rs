@@ -58,10 +58,12 @@ impl Machine {
             quorum: &|| self.quorum(now),
             builds: &self.builds,
         };
-        let Decision { outcome, mut changes } = decide(request, &inputs);
+        let decision = decide(request, &inputs);
+        let hold = hold_balancer(&self.proposed, request, &decision);
+        let Decision { outcome, mut changes } = decision;
         date_purges(&self.proposed, &mut changes, wall_ms);
         // The hold comes first: a broker that gets a replica must know whether an operator has assigned it.
-        let changes = Vec::from_iter(hold_balancer(&self.proposed, request, &outcome).into_iter().chain(changes));
+        let changes = Vec::from_iter(hold.into_iter().chain(changes));
         if must_hand_over(&outcome) {
             self.transfer_leadership("this broker is about to lose its vote", now);
         }

@@ -1,7 +1,8 @@
-//! Moves replicas that must not stay where they are: on a broker that leaves, on a full disk, or in the rack of another.
+//! Moves replicas that must not stay where they are: on a broker that leaves, on a full disk, or in a crowded rack.
 //!
 //! *Invariants*: each goes to the least loaded of the brokers that suit it best, so that it need not move again.
 
+use super::heirs;
 use super::layout::{DISK_SHARE_HIGH, DISK_SHARE_LOW, Layout, Part};
 use super::planner::{BrokerState, Goal, Stuck};
 use super::scale::{Role, Scale};
@@ -11,20 +12,30 @@ pub(super) fn brokers(layout: &mut Layout, state: BrokerState, goal: Goal) -> Ve
     if layout.nodes.iter().all(|node| node.state != state) {
         return Vec::new();
     }
+    let is_last_of_site =
+        |from| !(0..layout.nodes.len()).any(|it| layout.nodes[it].stays() && layout.share_site(from, it));
+    let gives_up_site = Vec::from_iter((0..layout.nodes.len()).map(|it| goal == Goal::Drain && is_last_of_site(it)));
+    // Producers must not begin to wait for another site, unless the operator gives this one up.
+    let keeps_sites = |layout: &Layout, part: &Part, from: usize, to| match part.is_placed {
+        true => layout.share_site(from, to),
+        false => gives_up_site[from] || part.replicas.iter().any(|other| layout.share_site(*other, to)),
+    };
     let must_leave = |layout: &Layout, _: &Part, from: usize| layout.nodes[from].state == state;
     let suits = |layout: &Layout, part: &Part, from, to| {
-        let keeps_racks = !layout.shares_rack(part, to, from) || layout.shares_rack(part, from, from);
-        let fits = layout.keeps_site(part, from, to) && layout.has_room(part, to);
-        part.has_leader && fits && (keeps_racks || goal == Goal::Rebuild)
+        let shares_rack = |node: usize| layout.crowding(&part.replicas, node, from).in_rack > 0;
+        let lacks_rack = |node: usize| layout.nodes[node].location.rack.is_none();
+        let keeps_racks = || !shares_rack(to) || shares_rack(from) || lacks_rack(to) || lacks_rack(from);
+        let fits = keeps_sites(layout, part, from, to) && layout.has_room(part, to);
+        part.leader.is_some() && fits && (goal == Goal::Rebuild || keeps_racks())
     };
     let stuck = relocate(layout, goal, must_leave, suits).into_iter().map(|(index, from)| {
         let part = &layout.parts[index];
         let others =
-            || (0..layout.nodes.len()).filter(|to| !part.replicas.contains(to) && layout.keeps_site(part, from, *to));
-        let why = if !part.has_leader {
+            || (0..layout.nodes.len()).filter(|to| !part.replicas.contains(to) && keeps_sites(layout, part, from, *to));
+        let why = if part.leader.is_none() {
             "it has no leader to copy from"
         } else if others().all(|node| layout.nodes[node].state != BrokerState::Steady) {
-            match part.is_placed {
+            match (0..layout.nodes.len()).any(|node| !layout.share_site(from, node)) {
                 true => "every working broker of its site has a replica of it already",
                 false => "every working broker has a replica of it already",
             }
@@ -35,7 +46,9 @@ pub(super) fn brokers(layout: &mut Layout, state: BrokerState, goal: Goal) -> Ve
         };
         Stuck { partition: part.id, broker: layout.nodes[from].id, why }
     });
-    stuck.collect()
+    let stuck = stuck.collect();
+    heirs::choose(layout, state);
+    stuck
 }
 
 pub(super) fn full_disks(layout: &mut Layout) {
@@ -48,10 +61,16 @@ pub(super) fn full_disks(layout: &mut Layout) {
     relocate(layout, Goal::Space, must_leave, suits);
 }
 
-pub(super) fn shared_racks(layout: &mut Layout) {
-    let must_leave = |layout: &Layout, part: &Part, from| part.is_settled && layout.shares_rack(part, from, from);
-    let suits =
-        |layout: &Layout, part: &Part, from, to| !layout.shares_rack(part, to, from) && layout.may_move(part, from, to);
+/// `needs_free_rack`: a replica moves only to a rack that has none of its partition.
+pub(super) fn crowded_racks(layout: &mut Layout, needs_free_rack: bool) {
+    let in_rack = |layout: &Layout, part: &Part, node, from| layout.crowding(&part.replicas, node, from).in_rack;
+    let must_leave = |layout: &Layout, part: &Part, from: usize| {
+        part.is_free() && layout.nodes[from].location.rack.is_some() && in_rack(layout, part, from, from) > 0
+    };
+    let suits = |layout: &Layout, part: &Part, from, to| {
+        let limit = if needs_free_rack { 1 } else { in_rack(layout, part, from, from) };
+        in_rack(layout, part, to, from) < limit && layout.may_move(part, from, to)
+    };
     relocate(layout, Goal::Racks, must_leave, suits);
 }
 
@@ -77,7 +96,8 @@ fn relocate(
                     let weight = scale.weight(part);
                     let rank = |to: usize| {
                         let is_full = layout.nodes[to].disk_share(part.load.bytes) > DISK_SHARE_LOW;
-                        (layout.shares_rack(part, to, from), is_full, scale.excess(weight, to), counts[to])
+                        let crowding = layout.crowding(&part.replicas, to, from);
+                        (!layout.share_site(from, to), crowding, is_full, scale.excess(weight, to), counts[to])
                     };
                     let targets = (0..layout.nodes.len()).filter(|to| suits(layout, part, from, *to));
                     let Some(to) = targets.reduce(|best, to| if rank(to) < rank(best) { to } else { best }) else {

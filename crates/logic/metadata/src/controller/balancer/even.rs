@@ -11,10 +11,6 @@ use super::layout::Layout;
 use super::planner::Goal;
 use super::scale::{Role, Scale};
 
-/// How much more an uneven count of leaders matters within a topic than in all topics together. A topic's partitions
-/// tend to be equally busy, and moving a leader copies nothing.
-const TOPIC_LEADERS_FACTOR: f64 = 4.0;
-
 /// Which moves a sweep makes, of those that gain something.
 #[derive(Clone, Copy)]
 struct Sweep {
@@ -55,7 +51,7 @@ impl Sweep {
         for index in topic.clone() {
             // In an even cluster, this spares the search through all brokers.
             let (part, weight) = (&layout.parts[index], scale.weight(&layout.parts[index]));
-            let gain_max = |from: &usize| scale.excess(weight, *from) - scale.excess_of(weight, &lowest);
+            let gain_max = |from: &usize| scale.excess(weight, *from) - Scale::excess_of(weight, &lowest);
             if role == Role::Replica && part.replicas.iter().all(|from| gain_max(from) <= Scale::cost(weight)) {
                 continue;
             }
@@ -81,7 +77,7 @@ impl Sweep {
         index: usize,
     ) -> Option<(usize, usize)> {
         let part = &layout.parts[index];
-        if !part.is_settled {
+        if !part.is_free() {
             return None;
         }
         let weight = scale.weight(part);
@@ -93,13 +89,14 @@ impl Sweep {
             }
             for &from in role.holders(part) {
                 let (excess, lead) = (scale.excess(weight, from), counts[from] - counts[to]);
-                let within_topic = TOPIC_LEADERS_FACTOR * weight[0] * weight[0] * f64::from(lead - 1);
+                let within_topic = Scale::in_topic(weight, lead - 1);
                 let gain = excess - target_excess + if role == Role::Leader { within_topic } else { 0.0 };
                 let is_wanted = gain > best_gain && lead >= self.lead_min && (!self.crosses_mean || excess > 0.0);
-                if is_wanted
-                    && layout.keeps_site(part, from, to)
-                    && (role == Role::Leader || layout.may_move(part, from, to))
-                {
+                let is_allowed = || match role {
+                    Role::Replica => layout.may_move(part, from, to),
+                    Role::Leader => layout.may_lead(part, from, to),
+                };
+                if is_wanted && is_allowed() {
                     (best, best_gain) = (Some((from, to)), gain);
                 }
             }

@@ -1,7 +1,8 @@
 //! The planner's working copy of the assignment, and the limits that every move keeps.
 //!
-//! *Invariants*: brokers are named by their index here. A broker without a rack counts as a rack of its own. In a topic
-//! with a placement, replicas and leaders move only within their sites.
+//! *Invariants*: brokers are named by their index here. An optional move keeps a replica in its site, and puts no more
+//! replicas of a partition into one rack than the fullest had. A leader changes sites only between the homes of a topic
+//! without a placement.
 //!
 //! A move normally leaves the target disk at most 75 % full. If the source disk is fuller than that, the target may
 //! become about as full as the source. A rebuild or a drain may fill the target until only 1 GiB is free. If a disk
@@ -15,8 +16,9 @@ use smallvec::SmallVec;
 
 use super::loads::Load;
 use super::planner::{BrokerState, Goal, Move, Situation};
-use crate::controller::{elections, has_coordinators};
-use crate::image::Partition;
+use crate::controller::elections::{self, Heirs};
+use crate::controller::has_coordinators;
+use crate::image::{Crowding, Domains, Location, Partition};
 
 /// Replicas leave a disk that is fuller than this.
 pub(super) const DISK_SHARE_HIGH: f64 = 0.8;
@@ -41,8 +43,9 @@ pub(super) struct Node {
     pub(super) state: BrokerState,
     /// Whether the broker may gain from an optional move.
     pub(super) is_ready: bool,
-    pub(super) rack: usize,
-    site: usize,
+    pub(super) location: Location,
+    /// See [`Domains::homes`].
+    pub(super) is_home: bool,
     replicas: usize,
     used_bytes: f64,
     /// Infinite if it is not known.
@@ -54,11 +57,12 @@ pub(super) struct Part {
     /// The preferred leader first.
     pub(super) replicas: Indexes,
     pub(super) load: Load,
-    pub(super) has_leader: bool,
+    /// The broker that leads now.
+    pub(super) leader: Option<usize>,
     /// Whether its topic has a `replica.placement`.
     pub(super) is_placed: bool,
-    /// Whether optional moves may take this partition.
     pub(super) is_settled: bool,
+    is_pinned: bool,
     /// The replicas before the first change, and the most urgent goal of all changes.
     changed: Option<(Indexes, Goal)>,
 }
@@ -68,7 +72,28 @@ pub(super) fn is_settled(partition: &Partition) -> bool {
     !partition.is_moving() && partition.leader.is_some() && partition.isr.len() == partition.established().len()
 }
 
+impl Part {
+    /// Whether the partition may move merely to improve the layout.
+    pub(super) fn is_free(&self) -> bool {
+        self.is_settled && !self.is_pinned
+    }
+
+    /// The preferred leader before the changes that have not been taken yet, if there are any.
+    pub(super) fn former_first(&self) -> Option<usize> {
+        self.changed.as_ref().map(|(before, _)| before[0])
+    }
+
+    /// Whether the broker had a replica before those changes.
+    pub(super) fn had(&self, node: usize) -> bool {
+        self.changed.as_ref().map_or(&self.replicas, |(before, _)| before).contains(&node)
+    }
+}
+
 impl Node {
+    pub(super) fn stays(&self) -> bool {
+        matches!(self.state, BrokerState::Steady | BrokerState::Absent)
+    }
+
     /// How full the disk is with `more_bytes`.
     pub(super) fn disk_share(&self, more_bytes: f64) -> f64 {
         (self.used_bytes + more_bytes) / self.total_bytes
@@ -91,8 +116,9 @@ impl Layout {
                 let moving: Vec<_> = moving.filter_map(|(broker, bytes)| Some((find(broker)?, bytes))).collect();
                 moving.into_iter().for_each(|(node, bytes)| nodes[node].used_bytes += bytes);
                 replicas.iter().for_each(|node| nodes[*node].replicas += 1);
-                let (has_leader, is_settled) = (partition.leader.is_some(), is_settled(partition));
-                parts.push(Part { id, replicas, load, has_leader, is_placed, is_settled, changed: None });
+                let leader = partition.leader.and_then(|broker| nodes.binary_search_by_key(&broker, |it| it.id).ok());
+                let (is_settled, is_pinned) = (is_settled(partition), topic.is_pinned);
+                parts.push(Part { id, replicas, load, leader, is_placed, is_settled, is_pinned, changed: None });
             }
             classes[usize::from(has_coordinators(&topic.name))].push(first..parts.len());
         }
@@ -108,26 +134,30 @@ impl Layout {
             && node.used_bytes + part.load.bytes + DISK_RESERVE_BYTES.min(node.total_bytes / 20.0) <= node.total_bytes
     }
 
-    /// Whether the partition's placement, if it has one, lets a replica or the leader go from one broker to another.
-    pub(super) fn keeps_site(&self, part: &Part, from: usize, to: usize) -> bool {
-        !part.is_placed || self.nodes[from].site == self.nodes[to].site
+    pub(super) fn share_site(&self, one: usize, other: usize) -> bool {
+        self.nodes[one].location.site == self.nodes[other].location.site
     }
 
-    /// Whether `node` is in the rack of one of the partition's replicas, other than that on `except`.
-    pub(super) fn shares_rack(&self, part: &Part, node: usize, except: usize) -> bool {
-        let rack = self.nodes[node].rack;
-        part.replicas.iter().any(|other| *other != except && self.nodes[*other].rack == rack)
+    /// Whether the leadership may go from one replica to another.
+    pub(super) fn may_lead(&self, part: &Part, from: usize, to: usize) -> bool {
+        self.share_site(from, to) || !part.is_placed && self.nodes[from].is_home && self.nodes[to].is_home
     }
 
-    /// Whether an optional move may take a replica from one broker to another: it must not use fewer racks, or fill a
+    /// The crowding of `node` among `replicas`, without the one on `except`.
+    pub(super) fn crowding(&self, replicas: &[usize], node: usize, except: usize) -> Crowding {
+        let others = replicas.iter().filter(|other| **other != except);
+        self.nodes[node].location.crowding(others.map(|other| self.nodes[*other].location))
+    }
+
+    /// Whether an optional move may take a replica from one broker to another: it must not crowd a rack, or fill a
     /// disk. Where all disks are rather full, it may go to one that is about as full as its own.
     pub(super) fn may_move(&self, part: &Part, from: usize, to: usize) -> bool {
         let share_max = DISK_SHARE_LOW.max(self.nodes[from].disk_share(0.0) + 0.01);
         self.nodes[to].is_ready
-            && self.keeps_site(part, from, to)
+            && self.share_site(from, to)
             && self.has_room(part, to)
             && self.nodes[to].disk_share(part.load.bytes) <= share_max
-            && (!self.shares_rack(part, to, from) || self.shares_rack(part, from, from))
+            && self.crowding(&part.replicas, to, from) <= self.crowding(&part.replicas, from, from)
     }
 
     /// Gives `to` the place of `from` among a partition's replicas. If both have a replica, they swap their places.
@@ -159,6 +189,12 @@ impl Layout {
             (Some((std::mem::replace(&mut part.replicas, replicas), Goal::Placement)), false);
     }
 
+    /// The preferred leader of each partition that a draining broker leads now.
+    pub(super) fn heirs(&self) -> Heirs {
+        let is_drained = |part: &&Part| part.leader.is_some_and(|it| self.nodes[it].state == BrokerState::Draining);
+        self.parts.iter().filter(is_drained).map(|part| (part.id, self.nodes[part.replicas[0]].id)).collect()
+    }
+
     /// The moves that lead to this layout from that at the last call, the most urgent first.
     pub(super) fn take_moves(&mut self) -> Vec<Move> {
         let ids = |indexes: &Indexes| indexes.iter().map(|node| self.nodes[*node].id).collect();
@@ -178,17 +214,17 @@ impl Layout {
 
 /// In the order of their ids.
 fn nodes(situation: &Situation) -> Vec<Node> {
-    let (brokers, busy) = (situation.image.brokers(), elections::busy_brokers(&situation.image));
-    let nodes = situation.circumstances.brokers.iter().enumerate().map(|(index, (id, state))| {
-        let rack = brokers[id].rack.as_ref();
-        let first_in_rack = brokers.values().position(|other| rack.is_some() && other.rack.as_ref() == rack);
+    let (domains, busy) = (Domains::of(&situation.image), elections::busy_brokers(&situation.image));
+    let homes = domains.homes(&situation.image);
+    let nodes = situation.circumstances.brokers.iter().map(|(id, state)| {
+        let location = domains.location(*id);
         let space = situation.loads.space(*id).filter(|space| space.total_bytes > 0);
         Node {
             id: *id,
             state: *state,
             is_ready: *state == BrokerState::Steady && !busy.contains(id),
-            rack: first_in_rack.unwrap_or(index),
-            site: brokers.values().position(|other| other.site() == brokers[id].site()).unwrap_or(index),
+            location: if situation.injected.balance_across_sites { Location { site: 0, ..location } } else { location },
+            is_home: homes[location.site],
             replicas: 0,
             used_bytes: space.map_or(0, |space| space.total_bytes.saturating_sub(space.free_bytes)) as f64,
             total_bytes: space.map_or(f64::INFINITY, |space| space.total_bytes as f64),

@@ -1,7 +1,8 @@
 //! The sizes and rates of partitions, and the disk space of brokers, as the brokers have reported them.
 //!
-//! *Why* rates are kept here, by partition, and fade slowly: a burst then moves nothing, and a partition keeps its rate
-//! when its leader moves.
+//! *Why* rates are kept here, by partition: a partition keeps its rate when its leader moves.
+//! *Why* replicas go by the median of five periods: a burst touches two at most, and so copies nothing, however high it
+//! is. An average would only dampen it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,6 +14,8 @@ use crate::image::Image;
 
 /// Traffic counts for 1/e after this time.
 const FADING_TIME: Duration = Duration::from_secs(180);
+const PERIOD: Duration = Duration::from_secs(300);
+const PERIODS: usize = 5;
 /// A partition that no report has named for this long is empty, or too small to be reported.
 const UNREPORTED_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -46,12 +49,51 @@ pub(super) struct Load {
     pub(super) bytes: f64,
     pub(super) write_rate: f64,
     pub(super) read_rate: f64,
+    pub(super) lasting_bytes: f64,
+    pub(super) lasting_write_rate: f64,
+}
+
+/// What is known of a partition, as of the time `at`.
+#[derive(Clone, Copy)]
+struct History {
+    at: Monotonic,
+    write_rate: f64,
+    read_rate: f64,
+    /// The size at the end of each period, the current one first.
+    sizes: [f64; PERIODS],
+    /// The bytes written in each.
+    written: [f64; PERIODS],
+}
+
+impl History {
+    fn new(first: &PartitionLoad, at: Monotonic) -> History {
+        let size_before = first.stored_bytes.saturating_sub(first.written_bytes) as f64;
+        History { at, write_rate: 0.0, read_rate: 0.0, sizes: [size_before; PERIODS], written: [0.0; PERIODS] }
+    }
+
+    /// The history at a later time, if nothing has happened since.
+    fn aged(self, now: Monotonic) -> History {
+        let left = (-now.since(self.at).div_duration_f64(FADING_TIME)).exp();
+        let period = |at: Monotonic| at.since(Monotonic(0)).as_secs() / PERIOD.as_secs();
+        let passed = period(now).saturating_sub(period(self.at)) as usize;
+        History {
+            at: now,
+            write_rate: self.write_rate * left,
+            read_rate: self.read_rate * left,
+            sizes: std::array::from_fn(|age| self.sizes[age.saturating_sub(passed)]),
+            written: std::array::from_fn(|age| age.checked_sub(passed).map_or(0.0, |it| self.written[it])),
+        }
+    }
+}
+
+fn median(mut values: [f64; PERIODS]) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[PERIODS / 2]
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Loads {
-    /// Each load is that at the time of its last report.
-    partitions: BTreeMap<PartitionId, (Load, Monotonic)>,
+    partitions: BTreeMap<PartitionId, History>,
     brokers: BTreeMap<BrokerId, Option<DiskSpace>>,
 }
 
@@ -59,25 +101,25 @@ impl Loads {
     pub(super) fn on_report(&mut self, broker: BrokerId, report: &LoadReport, now: Monotonic) {
         self.brokers.insert(broker, report.space);
         for reported in &report.partitions {
-            let (faded, rate) = (self.of(reported.partition, now), |bytes| bytes as f64 / FADING_TIME.as_secs_f64());
-            let load = Load {
-                bytes: reported.stored_bytes as f64,
-                write_rate: faded.write_rate + rate(reported.written_bytes),
-                read_rate: faded.read_rate + rate(reported.read_bytes),
-            };
-            self.partitions.insert(reported.partition, (load, now));
+            let history = self.partitions.entry(reported.partition).or_insert_with(|| History::new(reported, now));
+            *history = history.aged(now);
+            history.write_rate += reported.written_bytes as f64 / FADING_TIME.as_secs_f64();
+            history.read_rate += reported.read_bytes as f64 / FADING_TIME.as_secs_f64();
+            history.sizes[0] = reported.stored_bytes as f64;
+            history.written[0] += reported.written_bytes as f64;
         }
     }
 
     pub(super) fn forget_unreported(&mut self, image: &Image, now: Monotonic) {
-        self.partitions.retain(|_, (_, at)| now.since(*at) < UNREPORTED_TIME_MAX);
+        self.partitions.retain(|_, history| now.since(history.at) < UNREPORTED_TIME_MAX);
         self.brokers.retain(|broker, _| image.brokers().contains_key(broker));
     }
 
     pub(super) fn of(&self, partition: PartitionId, now: Monotonic) -> Load {
-        let Some((load, at)) = self.partitions.get(&partition) else { return Load::default() };
-        let left = (-now.since(*at).div_duration_f64(FADING_TIME)).exp();
-        Load { bytes: load.bytes, write_rate: load.write_rate * left, read_rate: load.read_rate * left }
+        let Some(history) = self.partitions.get(&partition) else { return Load::default() };
+        let History { write_rate, read_rate, sizes, written, .. } = history.aged(now);
+        let (lasting_bytes, lasting_write_rate) = (median(sizes), median(written) / PERIOD.as_secs_f64());
+        Load { bytes: sizes[0], write_rate, read_rate, lasting_bytes, lasting_write_rate }
     }
 
     pub(super) fn has_reported(&self, broker: BrokerId) -> bool {

@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::injected::InjectedFaults;
-use model::{BrokerId, Monotonic, PartitionId};
+use model::{BrokerId, Monotonic, PartitionId, level};
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::loads::Loads;
 use super::scale::Role;
 use super::{BalancerSettings, Mode, evacuate, even, sites};
+use crate::controller::elections::Heirs;
 use crate::image::{BrokerList, Image};
 
 /// Everything that a plan depends on.
@@ -74,7 +75,7 @@ pub enum Goal {
     Placement,
     /// A replica is on a disk that is nearly full.
     Space,
-    /// Two replicas share a rack.
+    /// A rack has more replicas of the partition than it must.
     Racks,
     Replicas,
     Leaders,
@@ -122,6 +123,8 @@ pub struct Plan {
     /// The moves that would follow in the mode `on`.
     pub(super) advice: Vec<Move>,
     pub(super) stuck: Vec<Stuck>,
+    /// The next leaders for the partitions that draining brokers lead; `None` once they have taken over.
+    pub(super) heirs: Option<Heirs>,
 }
 
 impl Plan {
@@ -134,7 +137,10 @@ impl Plan {
 pub fn plan(situation: &Situation) -> Plan {
     let (circumstances, layout) = (&situation.circumstances, &mut Layout::of(situation));
     let mode = circumstances.mode();
-    let mut moves = None;
+    let balances = mode != Mode::Off && circumstances.absent().is_none();
+    // Whatever is planned after this is taken is only advice.
+    let mut decided = None;
+    let take = |layout: &mut Layout| (layout.heirs(), layout.take_moves());
     let mut stuck = sites::place(layout, &situation.image);
     stuck.extend(evacuate::brokers(layout, BrokerState::Draining, Goal::Drain));
     if situation.injected.refill_drained_brokers {
@@ -142,26 +148,26 @@ pub fn plan(situation: &Situation) -> Plan {
         drained.for_each(|node| (node.state, node.is_ready) = (BrokerState::Steady, true));
     }
     if mode != Mode::On {
-        moves = Some(layout.take_moves());
+        decided = Some(take(layout));
     }
     if mode != Mode::Off {
         stuck.extend(evacuate::brokers(layout, BrokerState::Lost, Goal::Rebuild));
-        if circumstances.is_held {
-            moves.get_or_insert_with(|| layout.take_moves());
-        }
     }
-    if mode != Mode::Off && circumstances.absent().is_none() {
+    if balances {
         evacuate::full_disks(layout);
-        evacuate::shared_racks(layout);
+    }
+    if circumstances.is_held {
+        decided.get_or_insert_with(|| take(layout));
+    }
+    if balances {
+        // An upgrade moves nothing, and earlier releases have left three replicas in one rack beside one in another.
+        evacuate::crowded_racks(layout, situation.image.created_level() < level::CHOICES);
         even::spread(layout, Role::Replica);
         if situation.moves_leaders {
             even::spread(layout, Role::Leader);
         }
     }
-    let rest = layout.take_moves();
-    let (moves, advice) = match moves {
-        Some(moves) => (moves, rest),
-        None => (rest, Vec::new()),
-    };
-    Plan { assumed: circumstances.clone(), made_at: situation.now, moves, advice, stuck }
+    let (heirs, moves) = decided.unwrap_or_else(|| take(layout));
+    let advice = layout.take_moves();
+    Plan { assumed: circumstances.clone(), made_at: situation.now, moves, advice, stuck, heirs: Some(heirs) }
 }

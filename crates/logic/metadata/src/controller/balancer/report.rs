@@ -21,8 +21,11 @@ pub struct BalanceReport {
     #[serde(default, with = "Since::<9>")]
     pub is_held: Option<bool>,
     pub draining: Vec<BrokerId>,
-    #[serde(default, with = "crate::request::wire::Since::<13>")]
+    #[serde(default, with = "Since::<13>")]
     pub demoted: Vec<BrokerId>,
+    /// The first of the topics whose replicas a client has chosen.
+    #[serde(default, with = "Since::<13>")]
+    pub pinned: Vec<String>,
     /// True until there is a plan for the present brokers and settings. The lists are empty meanwhile.
     pub is_planning: bool,
     /// Moves that have not begun yet, and the bytes that they will copy.
@@ -72,12 +75,14 @@ impl BalanceReport {
             Some(StuckReplica { topic, partition, broker: it.broker, why: it.why.to_owned() })
         });
         let bytes = |moves: &[Move]| moves.iter().fold(0, |sum: u64, it| sum.saturating_add(it.bytes));
+        let pinned = image.listed_topics().filter(|topic| topic.is_pinned);
         BalanceReport {
             mode: circumstances.mode(),
             restrained: restraint(image, circumstances),
             is_held: Some(circumstances.is_held),
             draining: image.brokers().keys().copied().filter(|broker| image.is_draining(*broker)).collect(),
             demoted: image.brokers().keys().copied().filter(|broker| image.is_demoted(*broker)).collect(),
+            pinned: pinned.take(LISTED_MAX).map(|topic| topic.name.to_string()).collect(),
             is_planning: plan.is_none() && image.level() >= level::BALANCE && image.brokers().len() > 1,
             move_count: moves.len() as u64,
             move_bytes: bytes(moves),

@@ -1,18 +1,19 @@
 //! Measures how unevenly the brokers are loaded, and what a move would gain.
 //!
-//! Each broker has a total in three dimensions: count, bytes and rate, each as a multiple of the brokers' mean. The
-//! imbalance is the sum of the squares of all totals. A move must lower it by more than its friction, which is in
+//! Each broker has a total in three dimensions: count, bytes and rate, as multiples of the mean of its site. The
+//! imbalance is the sum of the squares of all differences from that mean. A move must lower it by more than its friction, which is in
 //! proportion to what moves.
 //!
 //! *Why* one sum: goals that are pursued in turn undo each other, whereas moves that all lower one number must end.
 //! *Why* friction: sizes and rates keep changing, and without it there would always be something to gain.
 //!
-//! Differences below 100 MiB and 400 KiB/s are ignored, and rates are averaged over about three minutes.
+//! Differences below 100 MiB and 400 KiB/s are ignored. Leaders follow the rates of about three minutes, and
+//! replicas only what has lasted for ten (`loads`).
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::layout::{Layout, Part};
-use super::planner::BrokerState;
+use super::layout::{Layout, Node, Part};
 
 /// Count, bytes, and bytes per second.
 pub(super) type Weight = [f64; 3];
@@ -21,6 +22,10 @@ pub(super) type Weight = [f64; 3];
 const FRICTION: Weight = [0.02, 0.1, 0.1];
 /// A lower mean counts as this one: on nearly empty or idle brokers, only the count matters.
 const MEAN_MIN: Weight = [1.0, (1 << 30) as f64, (4 << 20) as f64];
+
+/// How much more an uneven count of leaders matters within a topic than in all topics together. A topic's partitions
+/// tend to be equally busy, and moving a leader copies nothing.
+const TOPIC_LEADERS_FACTOR: f64 = 4.0;
 
 /// What is spread over the brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,9 +46,14 @@ impl Role {
 
     fn weight(self, part: &Part) -> Weight {
         match self {
-            Role::Replica => [1.0, part.load.bytes, part.load.write_rate],
+            Role::Replica => [1.0, part.load.lasting_bytes, part.load.lasting_write_rate],
             Role::Leader => [1.0, 0.0, part.load.write_rate + part.load.read_rate],
         }
+    }
+
+    /// Brokers are compared with those that they can exchange this role with: those of their site, or of all homes.
+    fn pool(self, node: &Node) -> Option<usize> {
+        Some(node.location.site).filter(|_| self == Role::Replica || !node.is_home)
     }
 
     /// For each broker, in how many of the topic's partitions it has this role.
@@ -59,7 +69,7 @@ pub(super) struct Scale {
     role: Role,
     /// What a total of 1 stands for.
     unit: Weight,
-    mean: Weight,
+    /// How far each broker is above the mean of its pool.
     totals: Vec<Weight>,
 }
 
@@ -69,13 +79,20 @@ impl Scale {
         for part in class.iter().flat_map(|topic| &layout.parts[topic.clone()]) {
             role.holders(part).iter().for_each(|node| add(&mut totals[*node], role.weight(part), 1.0));
         }
-        let staying =
-            layout.nodes.iter().filter(|node| matches!(node.state, BrokerState::Steady | BrokerState::Absent));
-        let (share, mut mean) = (1.0 / staying.count().max(1) as f64, [0.0; 3]);
-        totals.iter().for_each(|total| add(&mut mean, *total, share));
-        let unit = std::array::from_fn(|dimension| mean[dimension].max(MEAN_MIN[dimension]));
-        let totals = totals.into_iter().map(|total| divide(total, unit)).collect();
-        Scale { role, unit, mean: divide(mean, unit), totals }
+        let mut pools = BTreeMap::<_, (Weight, f64)>::new();
+        for (node, total) in layout.nodes.iter().zip(&totals) {
+            let (sum, staying) = pools.entry(role.pool(node)).or_default();
+            add(sum, *total, 1.0);
+            *staying += f64::from(node.stays());
+        }
+        let mean = |(sum, staying): &(Weight, f64)| sum.map(|it| if *staying > 0.0 { it / staying } else { 0.0 });
+        // The fullest pool gives the unit, so an empty site that joins changes no tolerance.
+        let unit = std::array::from_fn(|it| pools.values().map(|pool| mean(pool)[it]).fold(MEAN_MIN[it], f64::max));
+        for (node, total) in layout.nodes.iter().zip(&mut totals) {
+            add(total, mean(&pools[&role.pool(node)]), -1.0);
+            *total = divide(*total, unit);
+        }
+        Scale { role, unit, totals }
     }
 
     pub(super) fn weight(&self, part: &Part) -> Weight {
@@ -84,12 +101,16 @@ impl Scale {
 
     /// How far a broker is above the mean, in the dimensions that matter for this weight.
     pub(super) fn excess(&self, weight: Weight, node: usize) -> f64 {
-        self.excess_of(weight, &self.totals[node])
+        Scale::excess_of(weight, &self.totals[node])
     }
 
-    pub(super) fn excess_of(&self, weight: Weight, total: &Weight) -> f64 {
-        let mean = &self.mean;
-        weight[0] * (total[0] - mean[0]) + weight[1] * (total[1] - mean[1]) + weight[2] * (total[2] - mean[2])
+    pub(super) fn excess_of(weight: Weight, total: &Weight) -> f64 {
+        weight[0] * total[0] + weight[1] * total[1] + weight[2] * total[2]
+    }
+
+    /// What it adds to a broker's excess that it leads so many more partitions of the same topic.
+    pub(super) fn in_topic(weight: Weight, leaders: i32) -> f64 {
+        TOPIC_LEADERS_FACTOR * weight[0] * weight[0] * f64::from(leaders)
     }
 
     /// In each dimension, the lowest total of a broker that may gain something.

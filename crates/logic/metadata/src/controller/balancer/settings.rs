@@ -50,6 +50,11 @@ impl BalancerSettings {
     pub const OFF: BalancerSettings =
         BalancerSettings { mode: Some(Mode::Off), interval: Duration::MAX, absence: None, copies_per_broker: 1 };
 
+    /// Whether a move by hand keeps the balancer from the moves that its mode allows.
+    pub fn is_paused(self, image: &Image) -> bool {
+        image.is_assigned_by_hand() && image.brokers().len() > 1 && self.under(image).mode == Some(Mode::On)
+    }
+
     /// The settings in force.
     pub(in crate::controller) fn under(self, image: &Image) -> BalancerSettings {
         let changed = |name| Some(image.broker_configs(None)?.get(name)?.trim());

@@ -60,8 +60,7 @@ fn choose(layout: &Layout, image: &Image, scale: &Scale, index: usize, placement
             there.truncate(*count);
         }
         while there.len() < *count {
-            let shares_rack = |to: usize| there.iter().any(|other| layout.nodes[*other].rack == layout.nodes[to].rack);
-            let rank = |to: usize| (shares_rack(to), scale.excess(scale.weight(part), to));
+            let rank = |to: usize| (layout.crowding(&there, to, to), scale.excess(scale.weight(part), to));
             let free =
                 (0..layout.nodes.len()).filter(|to| is_there(to) && !there.contains(to) && layout.has_room(part, *to));
             there.push(free.reduce(|best, to| if rank(to) < rank(best) { to } else { best })?);

@@ -3,7 +3,7 @@
 use super::super::tests::transcripts::rules;
 use super::super::tests::{self, image_of, register_and_unfence};
 use super::super::{Build, fence_brokers, heartbeat, raise_level, raise_level_if_due, set_vote};
-use super::super::{VoterGap, approach_voter_goal, voter_gaps};
+use super::super::{CrowdedVotes, VoterGap, approach_voter_goal, voter_gaps};
 use super::*;
 use crate::change::{ConfigChange, ConfigOwner, ConfigRecord, SetConfigs, SetFeature};
 use crate::image::{ACTIVE_SITE, PLACEMENT};
@@ -263,6 +263,56 @@ fn an_operators_choice_replaces_the_goal() {
     assert_eq!([4, 5].map(|node| cluster.set_vote(node, false)), [Ok(()), Ok(())]);
     cluster.promote();
     assert_eq!(cluster.state(), (vec![1], vec![VoterGap::Few { voters: 1 }]));
+}
+
+/// Created by this build, with three voters.
+fn created_in(racks: &[&str]) -> Cluster {
+    let mut cluster = Cluster::of(3);
+    for name in [level::FEATURE, "chronik.created"] {
+        cluster.apply(&[Change::new(Action::SetFeature(SetFeature { name: name.into(), level: level::NEWEST }))]);
+    }
+    (1..).zip(racks).for_each(|(node, rack)| cluster.start_in(node, rack));
+    cluster
+}
+
+#[test]
+fn the_votes_spread_over_the_racks_of_their_site_once_it_has_three_and_all_voters_answer() {
+    for [a, b, c, elsewhere] in [["a", "b", "c", "b"], ["east/a", "east/b", "east/c", "west/a"]] {
+        let mut cluster = created_in(&[a, a, a, b, elsewhere]);
+        assert_eq!(cluster.state(), (vec![1, 2, 3], vec![]));
+        cluster.silent = vec![2];
+        cluster.start_in(6, c);
+        assert!(matches!(&cluster.state().1[..], [VoterGap::Crowded(it)] if it.is_automatic && it.votes == 3));
+        cluster.silent.clear();
+        cluster.promote();
+        assert_eq!((cluster.state(), cluster.image.voter_goal()), ((vec![1, 4, 6], vec![]), None));
+    }
+}
+
+#[test]
+fn voters_that_an_operator_may_have_chosen_stay_and_the_moves_are_named() {
+    let mut chosen = created_in(&["a", "a", "a", "b"]);
+    assert_eq!([chosen.set_vote(4, true), chosen.set_vote(4, false)], [Ok(()), Ok(())]);
+    let mut upgraded = Cluster::in_racks(3, &["a", "a", "a", "b"]);
+    upgraded.apply(&[Change::new(Action::SetFeature(SetFeature { name: "chronik.created".into(), level: 11 }))]);
+    upgraded
+        .apply(&[Change::new(Action::SetFeature(SetFeature { name: level::FEATURE.into(), level: level::NEWEST }))]);
+    for mut cluster in [chosen, upgraded] {
+        cluster.start_in(5, "c");
+        let moves = [(3, 4), (2, 5)].map(|(from, to)| (BrokerId(from), BrokerId(to))).into();
+        let crowded = CrowdedVotes { domain: ("rack", "a".into()), votes: 3, voters: 3, moves, is_automatic: false };
+        assert_eq!(cluster.state(), (vec![1, 2, 3], vec![VoterGap::Crowded(crowded)]));
+    }
+}
+
+#[test]
+fn votes_in_one_site_are_crowded_only_if_three_sites_have_synchronous_replicas() {
+    let mut cluster = created_in(&["a/1", "a/2", "a/3", "b/1", "c/1"]);
+    cluster.configure(PLACEMENT, "a:2,b:1,c:1:async");
+    assert_eq!(cluster.state(), (vec![1, 2, 3], vec![]));
+    cluster.configure(PLACEMENT, "a:1,b:1,c:1");
+    cluster.promote();
+    assert!(matches!(&cluster.state().1[..], [VoterGap::Crowded(it)] if it.domain.0 == "site" && !it.is_automatic));
 }
 
 #[test]

@@ -9,11 +9,12 @@ use std::cmp::Reverse;
 
 use model::{BrokerId, TopicId};
 
-use crate::image::{Broker, PartitionCountsByBroker};
+use crate::image::{Broker, Crowding, Domains, Location, PartitionCountsByBroker};
 
 pub(super) struct Ring<'a> {
     /// Those that take turns come first.
     brokers: Vec<&'a Broker>,
+    locations: Vec<Location>,
     turns: usize,
     start: usize,
     cluster_counts: &'a PartitionCountsByBroker,
@@ -23,6 +24,7 @@ impl<'a> Ring<'a> {
     /// There must be a broker. `of_topic` counts the partitions that the topic has already.
     pub(super) fn new(
         brokers: impl Iterator<Item = &'a Broker>,
+        domains: &Domains,
         cluster_counts: &'a PartitionCountsByBroker,
         topic_id: TopicId,
         of_topic: &PartitionCountsByBroker,
@@ -37,7 +39,8 @@ impl<'a> Ring<'a> {
             (of_topic.of(it.id).leaders, cluster_counts.of(it.id).leaders, cluster_counts.of(it.id).replicas)
         });
         leaders.rotate_right(start);
-        Ring { brokers, turns, start, cluster_counts }
+        let locations = brokers.iter().map(|broker| domains.location(broker.id)).collect();
+        Ring { brokers, locations, turns, start, cluster_counts }
     }
 
     /// How many brokers take turns: the live ones, or all if none is live.
@@ -68,8 +71,7 @@ impl<'a> Ring<'a> {
                     // A broker that leads few partitions gets the next leader, and a replica with it.
                     let rank = |slot: &usize| (added[*slot], totals[*slot].replicas, Reverse(totals[*slot].leaders));
                     let lower = (0..self.turns).filter(|to| rank(to) < rank(&from) && !slots.contains(to));
-                    let keeps_racks =
-                        |to: &usize| self.adds_rack(slots, from, *to) || !self.adds_rack(slots, from, from);
+                    let keeps_racks = |to: &usize| self.crowding(slots, from, *to) <= self.crowding(slots, from, from);
                     slots[place] = lower.filter(keeps_racks).min_by_key(rank).unwrap_or(from);
                     added[slots[place]] += 1;
                     has_moved |= slots[place] != from;
@@ -78,16 +80,16 @@ impl<'a> Ring<'a> {
         }
     }
 
-    /// Whether `slot` has a rack that none of `slots` has, apart from `except`.
-    fn adds_rack(&self, slots: &[usize], except: usize, slot: usize) -> bool {
-        let rack = &self.brokers[slot].rack;
-        rack.is_some() && slots.iter().all(|other| *other == except || self.brokers[*other].rack != *rack)
+    /// The crowding of `slot` among `slots`, apart from `except`.
+    fn crowding(&self, slots: &[usize], except: usize, slot: usize) -> Crowding {
+        let others = slots.iter().filter(|other| **other != except);
+        self.locations[slot].crowding(others.map(|other| self.locations[*other]))
     }
 
     /// Chooses the brokers of partition `index`, the leader first. Leaders rotate over the live brokers. Followers
     /// rotate too, and shift by one more with each full round of leaders, so that all other brokers share the load of a
-    /// leader that fails. Live brokers are chosen before all others; within each of these two groups, brokers in a rack
-    /// that the partition does not use yet are preferred.
+    /// leader that fails. Live brokers are chosen before all others; within each of these two groups, brokers in the
+    /// least crowded site and rack are preferred.
     fn replicas(&self, index: usize, count: usize) -> Vec<usize> {
         let (live, away) = (self.turns, self.brokers.len() - self.turns);
         let leader = index % live;
@@ -96,7 +98,8 @@ impl<'a> Ring<'a> {
         let mut chosen = vec![leader];
         for mut slots in [others.collect::<Vec<_>>(), last.collect()] {
             while chosen.len() < count && !slots.is_empty() {
-                let next = slots.iter().position(|slot| self.adds_rack(&chosen, *slot, *slot)).unwrap_or(0);
+                let next =
+                    (0..slots.len()).min_by_key(|it| self.crowding(&chosen, slots[*it], slots[*it])).unwrap_or(0);
                 chosen.push(slots.remove(next));
             }
         }

@@ -83,7 +83,7 @@ impl Stage {
                 self.conclude(Decision { outcome: String::new(), changes })
             }
             "balance" => {
-                let changes = balance(&self.image, &Default::default(), &rules());
+                let changes = super::balance(&self.image, &rules());
                 self.conclude(Decision { outcome: String::new(), changes })
             }
             "create" => self.create(&items),

@@ -44,6 +44,7 @@ impl Controller {
         Assignment {
             partition_epoch: PartitionEpoch(self.partition_epoch),
             reassigned_epoch: PartitionEpoch(0),
+            wants_standby: false,
             replicas: replicas.collect(),
         }
     }

@@ -176,6 +176,7 @@ impl Stage {
         Assignment {
             partition_epoch: PartitionEpoch(self.partition_epoch),
             reassigned_epoch: PartitionEpoch(self.reassigned_epoch),
+            wants_standby: false,
             replicas,
         }
     }

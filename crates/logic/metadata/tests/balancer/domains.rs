@@ -1,0 +1,89 @@
+//! Racks and sites: where replicas go, and what the loss of one would stop.
+
+use metadata::image::{DRAINING, PLACEMENT};
+use metadata::survival::{losses, weaknesses};
+
+use crate::rig::{ABSENCE, Rig};
+
+const EAST: [&str; 3] = ["east/a", "east/b", "east/c"];
+
+fn with_standby() -> Rig {
+    let mut rig = Rig::new(&EAST);
+    rig.create(&["orders"], 30, 3);
+    (4..).zip(["west/a", "west/b", "west/c"]).for_each(|(broker, rack)| rig.start(broker, rack));
+    rig
+}
+
+#[test]
+fn a_site_that_joins_gets_nothing_until_a_placement_names_it() {
+    let mut rig = with_standby();
+    rig.create(&["later"], 6, 3);
+    rig.grow("later", 12);
+    rig.settle();
+    assert_eq!((rig.replicas(""), rig.copied, rig.elected), (vec![42, 42, 42, 0, 0, 0], 0, 0));
+    rig.set(None, PLACEMENT, "east:3,west:2:async").unwrap();
+    rig.run(30);
+    assert_eq!(rig.replicas("")[3..].iter().sum::<usize>(), 84);
+}
+
+#[test]
+fn neither_a_drain_nor_a_rebuild_takes_a_topic_to_another_site() {
+    let mut rig = with_standby();
+    assert!(rig.set(Some(3), DRAINING, "true").unwrap_err().contains("would have to go to another site"));
+    rig.kill(3);
+    rig.run(2 * ABSENCE.as_secs());
+    assert_eq!((rig.copied, rig.describe().stuck_count), (0, 30));
+    rig.start(7, "east/c");
+    rig.settle();
+    assert_eq!(rig.replicas(""), [30, 30, 0, 0, 0, 0, 30]);
+}
+
+#[test]
+fn a_cluster_that_was_created_across_sites_uses_all_and_evens_out_each() {
+    let mut rig = Rig::new(&["a/1", "b/1", "c/1", "a/2"]);
+    rig.create(&["orders"], 24, 3);
+    rig.start(5, "b/2");
+    rig.settle();
+    assert_eq!(rig.replicas(""), [12, 12, 24, 12, 12]);
+    assert_eq!(weaknesses(&rig.image, |_| 2), []);
+}
+
+#[test]
+fn a_broker_without_a_rack_gets_its_share_and_no_more() {
+    let mut rig = Rig::new(&["a", "b"].repeat(4));
+    rig.create(&["orders"], 288, 3);
+    rig.start(9, "");
+    rig.settle();
+    rig.create(&["later"], 90, 3);
+    assert!((90..=96).contains(&rig.replicas("orders")[8]), "{:?}", rig.replicas("orders"));
+    assert!(rig.replicas("later")[8] <= 30, "{:?}", rig.replicas("later"));
+}
+
+#[test]
+fn the_loss_of_a_rack_is_foreseen_and_is_a_weakness_only_among_three() {
+    let of_rack_a = |rig: &Rig| {
+        let loss = losses(&rig.image, |_| 2).into_iter().find(|loss| loss.name == "a")?;
+        Some((loss.stops_metadata, loss.unwritable, loss.unreadable))
+    };
+    let weak =
+        |rig: &Rig| Vec::from_iter(weaknesses(&rig.image, |_| 2).into_iter().map(|it| (it.domain.1, it.partitions)));
+    let mut rig = Rig::new(&["a"; 3]);
+    rig.create(&["orders"], 6, 3);
+    rig.pin("canary", 1, &[1, 2, 3]);
+    assert_eq!((of_rack_a(&rig), weak(&rig)), (None, vec![]));
+    rig.start(4, "b");
+    assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 7, 7)), vec![]));
+    rig.settle();
+    assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 7, 1)), vec![]));
+    rig.start(5, "c");
+    assert_eq!(weak(&rig), [("a".to_owned(), 6)]);
+    rig.settle();
+    assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 1, 1)), vec![]));
+
+    let hurting = |rig: &Rig| {
+        Vec::from_iter(losses(&rig.image, |_| 2).into_iter().filter(|it| it.stops_anything()).map(|it| it.name))
+    };
+    assert_eq!(hurting(&rig), ["a"]);
+    rig.kill(5);
+    assert_eq!(hurting(&rig), ["a", "b", "1", "2", "3", "4"]);
+}
