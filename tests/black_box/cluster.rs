@@ -8,6 +8,7 @@ mod clients;
 mod cuts;
 mod defaults;
 mod dns;
+mod domains;
 mod figures;
 mod follower_reads;
 mod incidents;

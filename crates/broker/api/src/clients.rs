@@ -55,6 +55,7 @@ impl Clients {
             closing_lines: limits::client_lines(),
         });
         broker.rt.spawn(sweep(broker.clone(), connections.clone()));
+        broker.rt.spawn(ProducerIds::keep_stock(broker.clone()));
         if id.0 == 0 {
             crate::groups::monitoring::serve(&broker);
             broker.rt.spawn(serve_usage_requests(broker.clone()));
@@ -128,7 +129,7 @@ async fn redirect_clients(broker: Rc<Broker>, connections: Rc<Connections>, stop
 }
 
 /// Closes connections that have been idle for too long, including those whose client has sent a partial request or has
-/// stopped reading. Also reports the memory that requests hold, and keeps producer ids in stock.
+/// stopped reading. Also reports the memory that requests hold.
 async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
     let idle_max = u64::try_from(broker.config.broker.connections_max_idle_ms).map(Duration::from_millis);
     let shown_every = limits::HOUSEKEEPING_INTERVAL;
@@ -137,7 +138,6 @@ async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
         broker.rt.sleep(pause).await;
         connections.show_memory(&broker.metrics);
         broker.memory.show(&broker.metrics);
-        broker.producer_ids.stock(&broker);
         let Ok(idle_max) = idle_max else { continue };
         let ended = connections.end_idle(&broker, broker.rt.now().before(idle_max));
         broker.metrics.connections_idle_ended(ended);

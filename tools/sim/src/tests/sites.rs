@@ -41,7 +41,7 @@ fn all_records_count_as_lost_while_a_partition_has_no_replica_in_the_standby_sit
 #[test]
 fn a_site_without_its_link_gives_out_producer_ids() {
     let mut cluster = two_sites();
-    cluster.pass(5 * SECOND);
+    cluster.pass(SECOND / 2);
     [1, 2].into_iter().for_each(|east| cluster.cut(east, 3));
     cluster.pass(20 * SECOND);
     let request = kafka_protocol::messages::InitProducerIdRequest::default().with_transactional_id(None);

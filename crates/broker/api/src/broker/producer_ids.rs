@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use metadata::image::Image;
 use metadata::request::AllocateProducerIds;
 use model::ProducerId;
 use runtime::local::Pulse;
@@ -47,12 +48,20 @@ impl ProducerIds {
         self.take()
     }
 
-    /// Fills the reserve ahead of any producer, if this cluster has several sites.
-    pub(crate) fn stock(&self, broker: &Rc<Broker>) {
-        let (image, me) = (broker.image(), broker.shard.cx.me);
-        let has_other_site = || image.brokers().keys().any(|id| !image.share_site(*id, me)) && image.has_sites();
-        if self.reserve.borrow().is_empty() && image.controller().is_some() && image.lives(me) && has_other_site() {
-            self.begin_fetch(broker);
+    /// Fills the reserve ahead of any producer, as soon as another broker may be in another site. Runs for ever.
+    pub(crate) async fn keep_stock(broker: Rc<Broker>) {
+        let (ids, me) = (&broker.producer_ids, broker.shard.cx.me);
+        let is_due = |image: &Image| {
+            let own = image.brokers().get(&me).filter(|own| own.is_live() && image.controller().is_some())?;
+            (ids.reserve.borrow().is_empty() && image.brokers().values().any(|it| it.site() != own.site()))
+                .then_some(())
+        };
+        loop {
+            let until = broker.rt.now().after(limits::HOUSEKEEPING_INTERVAL);
+            if broker.shard.cx.view.await_metadata(until, is_due).await.is_some() {
+                ids.begin_fetch(&broker);
+                broker.rt.sleep(limits::HOUSEKEEPING_INTERVAL).await;
+            }
         }
     }
 
