@@ -15,6 +15,7 @@ pub mod data_dirs;
 mod file_times;
 pub mod metadata_core;
 pub mod shard_core;
+mod shedding;
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::process::ExitCode;
@@ -73,7 +74,7 @@ impl Setup {
 }
 
 /// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
-/// supervisors kill a process.
+/// supervisors kill a process. Only a broker with thousands of leaderships takes time before it (`shedding`).
 const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
 /// The first part of [`STOP_TIME_MAX`], in which shards may still begin optional work. The rest is kept for writing
 /// their checkpoints and setting the files' times.
@@ -146,6 +147,7 @@ pub fn run(mut config: Config) -> ExitCode {
     setup.config.doubts().iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let signal = runtime::wait_for_stop_signal();
     tracing::info!("{signal:?}: stopping");
+    shedding::shed_leaders(&setup);
     let shutdown_begun_at = Instant::now();
     stop.raise();
     let _watchdog_runs = has_begun_to_stop.send(());

@@ -21,7 +21,7 @@ use metadata::request::{
     ControllerCall, DeclareDefaults, DeclareSettings, HandOver, Heartbeat, RegisterBroker, ReleaseReplica,
     ReportMissingLogs, SubmitError,
 };
-use metrics::Metrics;
+use metrics::{Metrics, State};
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, level};
 use runtime::Rt;
 use runtime::local::Pulse;
@@ -207,6 +207,7 @@ impl Session {
             wants_to_leave,
             applied: self.node.acted_on(),
             stalled_followers,
+            sheds_leaders: !wants_to_leave && self.metrics.process.health.state() == State::Stopping,
         }
     }
 

@@ -41,7 +41,9 @@ fn a_cluster_that_grows_into_three_racks_survives_the_loss_of_the_first() {
         let harmless = table.stdout.lines().filter(is_harmless).count();
         (table.status.success() && harmless == 3 + 5 && table.stdout.contains(" 0 moving")).then_some(())
     });
+    assert!(page.shell("chronik -b $BROKERS balance unpin orders").stdout.contains("orders is not pinned"));
     cluster.kill(&[1, 2, 3]);
     pump.advance_each(20);
+    cluster.launch(&[1, 2, 3]);
     pump.finish();
 }

@@ -139,12 +139,12 @@ kinds! {
          alter` or `chronik config set`, or add replicas.";
     ReplicasCrowded = "replicas-crowded", Warning, FAILS,
         "The loss of one rack or site would stop partitions, although others could hold their replicas.",
-        "The balancer spreads them over the racks, unless it is off or paused: see `chronik balance plan`. To spread them \
-         over sites, set a `replica.placement`; see docs/operate/brokers.md#failure-domains.";
+        "The balancer spreads them, unless it is off or paused. `chronik balance plan` shows its moves; see \
+         docs/operate/brokers.md#failure-domains.";
     RackMissing = "rack-missing", Warning, ADVISES,
         "Some brokers have a rack, and others have none.",
-        "Such a broker may share a rack with any other, so it may get few replicas or none. Set its `broker.rack`, and \
-         restart it.";
+        "Such a broker is in no site and may share a rack with any other, so it gets few replicas or none. Set its \
+         `broker.rack`, and restart it.";
     SiteUnused = "site-unused", Notice, ADVISES,
         "No placement names a site that has joined.",
         "Its brokers get no replicas until you set a `replica.placement`; see docs/operate/sites.md#place-the-topics.";

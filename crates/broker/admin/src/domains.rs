@@ -3,7 +3,6 @@
 //! *Which core*: the admin thread.
 //! *Not here*: the rules (`metadata::survival`), and crowded votes (`members`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -37,9 +36,9 @@ pub(super) async fn answer_clients(shared: Arc<Shared>) {
 
 pub(super) fn troubles(image: &Image, config: &BrokerConfig) -> Vec<Trouble> {
     let weaknesses = survival::weaknesses(image, |topic| effective(&topic.configs, config).min_insync_replicas);
-    let crowded = weaknesses.into_iter().map(|Weakness { domain: (kind, name), partitions, topic }| {
+    let crowded = weaknesses.into_iter().map(|Weakness { domain: (kind, name), partitions, example }| {
         let partitions = count(partitions, "partition");
-        Kind::ReplicasCrowded.found(format!("The loss of {kind} “{name}” would stop {partitions}, such as in {topic}"))
+        Kind::ReplicasCrowded.found(format!("The loss of {kind} “{name}” would stop {partitions}, such as {example}"))
     });
     crowded.chain(of_missing_racks(image)).chain(of_unused_sites(image)).collect()
 }
@@ -52,11 +51,14 @@ fn of_missing_racks(image: &Image) -> Option<Trouble> {
 
 fn of_unused_sites(image: &Image) -> Vec<Trouble> {
     let domains = Domains::of(image);
-    if domains.site_count() < 2 {
-        return Vec::new();
-    }
-    let named = BTreeSet::from_iter(image.placements().flat_map(|it| it.sites().to_vec()).map(|it| it.site));
-    let others = domains.homes(image).into_iter().enumerate().filter(|(_, is_home)| !is_home);
-    let unused = others.filter_map(|(site, _)| domains.site_name(site)).filter(|name| !named.contains(*name));
-    unused.map(|name| Kind::SiteUnused.found(format!("No placement names the site “{name}”"))).collect()
+    let has_rack = |broker: &BrokerId| image.brokers()[broker].rack.is_some();
+    let describe = |(site, brokers): (Option<&str>, Vec<BrokerId>)| match site {
+        Some(name) => Some(Kind::SiteUnused.found(format!("No placement names the site “{name}”"))),
+        None if brokers.iter().any(has_rack) => Some(Kind::SiteUnused.trouble(
+            format!("The brokers {} are in no site, and get no replicas", BrokerId::list(&brokers)),
+            "Begin their `broker.rack` with the site and a slash, and restart them.",
+        )),
+        None => None,
+    };
+    domains.unused_sites(image).into_iter().filter_map(describe).collect()
 }

@@ -384,6 +384,10 @@ impl ByNode {
             }
         }
     }
+
+    pub fn get(&self, node_id: i32) -> Option<i64> {
+        self.0.iter().find(|(node, _)| node.load(Relaxed) == i64::from(node_id)).map(|(_, gauge)| gauge.get())
+    }
 }
 
 impl Instrument for ByNode {

@@ -2,6 +2,7 @@
 
 mod mode;
 mod plan;
+mod unpin;
 
 use crate::Outcome;
 
@@ -9,8 +10,10 @@ use crate::Outcome;
 pub enum Task {
     /// Shows what the balancer will move or advises to move, and what is stuck
     Plan(plan::Args),
-    /// Sets the balancer's mode, and ends its pause after a move by hand; without a pause, `on` releases pinned topics
+    /// Sets the balancer's mode, and ends its pause after a move by hand
     Mode(mode::Args),
+    /// Lets the balancer move a topic that was created with explicit replicas
+    Unpin(unpin::Args),
 }
 
 impl Task {
@@ -18,6 +21,7 @@ impl Task {
         match self {
             Task::Plan(args) => plan::run(&args),
             Task::Mode(args) => mode::run(&args),
+            Task::Unpin(args) => unpin::run(&args),
         }
     }
 }

@@ -43,6 +43,7 @@ mod placement;
 mod reassign;
 mod refusals;
 mod restore;
+mod rounds;
 mod seats;
 mod standing;
 mod store;
@@ -70,7 +71,9 @@ pub use deletion::{DeleteTopicError, DeletedTopic, TopicRef};
 pub use deletion::{delete_topics, hide_topics, make_room, purge_topics, undelete_topic, without_hidden_replicas};
 pub use directories::{MissingLog, can_do_without, hand_over_replicas, release_replica, report_missing_logs};
 pub use elections::elect_leaders;
-pub use elections::{ElectLeaderError, ElectLeadersOutcome, Election, LeaderReturn, PartitionName, relieve_demoted};
+pub use elections::{
+    BALANCED_AT_ONCE_MAX, ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, relieve_demoted,
+};
 pub use hand_over::{hand_over, relieve_cut_off};
 pub use isr::{Admission, alter_isr};
 pub use liveness::Liveness;
@@ -86,6 +89,7 @@ pub use partitions::{CreatePartitionsError, PartitionIncrease};
 pub use reassign::{ReassignError, Reassignment, advance_reassignments, reassign_partitions};
 pub use refusals::Refusals;
 pub use restore::Restored;
+pub use rounds::ElectionRounds;
 pub use seats::{CrowdedVotes, VoterGap, approach_voter_goal, voter_gaps};
 pub use standing::Standings;
 pub use store::{end_adoptions, relieve_storeless, set_store};

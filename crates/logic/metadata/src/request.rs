@@ -135,6 +135,9 @@ requests! {
         /// The brokers to which this broker's replication has stalled.
         #[serde(with = "Since::<13>")]
         stalled_followers: Vec<BrokerId>,
+        /// Whether the broker is about to stop, and asks for its leaderships to be moved away in rounds.
+        #[serde(with = "Since::<13>")]
+        sheds_leaders: bool,
     } -> Result<HeartbeatReply, IncarnationError>;
     /// A leader proposes in-sync replicas. The answers are in the order of the proposals.
     since 1: AlterIsr { broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal> }

@@ -21,11 +21,11 @@ pub struct Loss {
     pub kind: String,
     pub name: String,
     pub brokers: Vec<BrokerId>,
-    /// Whether too few voters would be left for a controller. No leader could change then.
+    /// Whether too few voters would be left for a controller.
     pub stops_metadata: bool,
-    /// The number of partitions with too few replicas left in sync for acks=-1.
+    /// The number of partitions that would take no records with acks=-1.
     pub unwritable: usize,
-    /// The number of those that would have no replica left that may lead.
+    /// The number of those that would have no leader.
     pub unreadable: usize,
 }
 
@@ -42,25 +42,29 @@ pub fn losses(image: &Image, minimum: impl Fn(&Topic) -> usize) -> Vec<Loss> {
     for broker in image.brokers().keys() {
         domains.around(*broker).for_each(|domain| losses.entry(domain).or_default().brokers.push(*broker));
     }
+    let voting = Vec::from_iter(image.voters().values().map(|it| it.node_id).filter(|node| image.lives(*node)));
+    for (domain, loss) in &mut losses {
+        let ((kind, name), left) = (domains.describe(*domain), voting.len() - domains.count(*domain, &voting));
+        (loss.kind, loss.name) = (kind.to_owned(), name);
+        loss.stops_metadata = left <= image.voters().len() / 2 || image.controller().is_none();
+    }
     for topic in image.listed_topics() {
         let minimum = minimum(topic);
-        for partition in topic.partitions.values().filter(|partition| partition.leader.is_some()) {
+        for partition in topic.partitions.values() {
+            let Some(leader) = partition.leader else { continue };
             let (isr, needed) = (&partition.isr, minimum.min(partition.established().len()));
             let eligible = || partition.elr.iter().filter(|id| image.lives(**id) && !partition.offline.contains(id));
             for (domain, lost) in holding(&domains, isr) {
-                let loss = losses.entry(domain).or_default();
-                loss.unwritable += usize::from(isr.len() - lost < needed);
-                loss.unreadable += usize::from(lost == isr.len() && eligible().all(|id| domains.holds(domain, *id)));
+                let Some(loss) = losses.get_mut(&domain) else { continue };
+                // Without a controller, no replica can leave the ISR, and no other can lead.
+                let has_successor = lost < isr.len() || eligible().any(|id| !domains.holds(domain, *id));
+                loss.unwritable += usize::from(loss.stops_metadata || isr.len() - lost < needed);
+                loss.unreadable +=
+                    usize::from(domains.holds(domain, leader) && (loss.stops_metadata || !has_successor));
             }
         }
     }
-    let voting = Vec::from_iter(image.voters().values().map(|it| it.node_id).filter(|node| image.lives(*node)));
-    let complete = |(domain, loss)| {
-        let ((kind, name), votes) = (domains.describe(domain), domains.count(domain, &voting));
-        let stops_metadata = votes > 0 && voting.len() - votes <= image.voters().len() / 2;
-        Loss { kind: kind.to_owned(), name, stops_metadata, ..loss }
-    };
-    losses.into_iter().map(complete).collect()
+    losses.into_values().collect()
 }
 
 /// Each domain that holds any of the brokers, once, with the number that it holds.
@@ -77,32 +81,37 @@ pub struct Weakness {
     /// See [`Domains::describe`].
     pub domain: (&'static str, String),
     pub partitions: usize,
-    /// The topic of one of them.
-    pub topic: String,
+    /// The name of one of them.
+    pub example: String,
 }
 
 /// Goes by the assignment, whichever replicas are in sync. Pinned topics, and the sites of a placement, are the
-/// operator's choice.
+/// operator's choice. Only what the balancer would mend counts.
 pub fn weaknesses(image: &Image, minimum: impl Fn(&Topic) -> usize) -> Vec<Weakness> {
     let (domains, mut found) = (Domains::of(image), BTreeMap::new());
     if domains.rack_count() < DOMAINS_MIN {
         return Vec::new();
     }
-    let room = Room::of(image, &domains);
+    let (room, is_earlier) = (Room::of(image, &domains), image.has_earlier_layout());
     for topic in image.listed_topics().filter(|topic| !topic.is_pinned) {
         let (minimum, is_placed) = (minimum(topic), image.placement(&topic.configs).is_some());
-        for replicas in topic.partitions.values().map(|partition| partition.established()) {
+        for (index, replicas) in topic.partitions.iter().map(|(index, partition)| (index, partition.established())) {
             let (all, needed) = (replicas.len(), minimum.min(replicas.len()));
             for (domain, held) in holding(&domains, &replicas).filter(|(_, held)| *held > 1) {
                 let fewest = match domain {
-                    Domain::Site(_) if !is_placed => fewest_in_one(&room.homes, all),
-                    Domain::Rack(rack) => room.fewest_in_rack(&domains, rack, &replicas),
+                    Domain::Site(_) if !is_placed && !is_earlier => fewest_in_one(&room.homes, all),
+                    Domain::Rack(rack) => {
+                        room.fewest_in_rack(&domains, rack, &replicas).filter(|it| *it == 1 || !is_earlier)
+                    }
                     Domain::Site(_) | Domain::Broker(_) => None,
                 };
                 let stops = |held: usize| (held == all, all - held < needed);
                 if fewest.is_some_and(|fewest| stops(fewest) < stops(held)) {
-                    let new =
-                        || Weakness { domain: domains.describe(domain), partitions: 0, topic: topic.name.to_string() };
+                    let new = || Weakness {
+                        domain: domains.describe(domain),
+                        partitions: 0,
+                        example: format!("{}-{index}", topic.name),
+                    };
                     found.entry(domain).or_insert_with(new).partitions += 1;
                 }
             }

@@ -75,6 +75,7 @@ fn fuzz_a_metadata_request_and_its_outcome_are_read_or_refused() {
         wants_to_leave: false,
         applied: 7,
         stalled_followers: Vec::new(),
+        sheds_leaders: false,
     }
     .into();
     let outcomes: [Result<Reply, SubmitError>; 2] =

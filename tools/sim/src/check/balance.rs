@@ -1,5 +1,5 @@
 //! Draining brokers get no replicas and end up empty, and the others end up even. The balancer takes no topic
-//! without a placement to another site by itself.
+//! without a placement to a site without voters.
 
 use anyhow::{Result, ensure};
 use metadata::controller::has_coordinators;
@@ -17,7 +17,12 @@ pub(crate) fn check_added(image: &Image, before: Option<&Partition>, after: &Par
 /// Checks a move that the balancer begins in a topic without a placement.
 pub(crate) fn check_sites(image: &Image, before: &Partition, after: &Partition) -> Result<()> {
     let is_new_site = |broker: &&BrokerId| !before.replicas.iter().any(|other| image.share_site(**broker, *other));
-    let elsewhere = after.replicas.iter().find(is_new_site).filter(|_| image.has_sites());
+    let in_goal =
+        |broker| image.voter_goal().is_some_and(|it| it.sites.iter().any(|site| image.site(broker) == Some(site)));
+    let has_vote =
+        |broker: BrokerId| in_goal(broker) || image.seats().iter().any(|seat| image.share_site(*seat, broker));
+    let has_sites = image.brokers().values().any(|broker| broker.site() != broker.rack.as_deref());
+    let elsewhere = after.replicas.iter().filter(is_new_site).find(|broker| has_sites && !has_vote(**broker));
     let is_drained = before.replicas.iter().any(|broker| image.is_draining(*broker));
     ensure!(elsewhere.is_none() || is_drained, "the balancer takes a replica to the site of {elsewhere:?}");
     Ok(())

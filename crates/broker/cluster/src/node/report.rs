@@ -92,10 +92,12 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
         Action::CreatePartitions(create) => {
             return report_topics(create.topics.iter().filter_map(|topic| grown(topic.topic_id, "grows")));
         }
+        Action::HoldBalancer(hold) if !hold.unpinned.is_empty() => {
+            return report_topics(hold.unpinned.iter().filter_map(|id| grown(*id, "is no longer pinned")));
+        }
         Action::HoldBalancer(hold) if hold.is_held => {
             return tracing::info!("replicas are assigned by hand: the balancer only advises from now on");
         }
-        Action::HoldBalancer(hold) if hold.unpins => return tracing::info!("no topic is pinned any longer"),
         Action::HoldBalancer(_) => return tracing::info!("the balancer's mode is set: its pause is over"),
         Action::RenameTopic(rename) => {
             let former = before.topic(rename.id.into()).map_or("", |topic| &topic.name);
@@ -253,6 +255,7 @@ fn because(reason: Reason) -> &'static str {
         Reason::WithoutStore => "its leader does not use the cluster's store",
         Reason::CutOff => "its leader cannot reach its followers",
         Reason::Demoted => "its leader's broker is demoted",
+        Reason::Shed => "its leader's broker is about to stop",
         Reason::Damaged => "a leader's log is damaged",
         Reason::Repaired => "a log is repaired",
         Reason::LongestLog => "unclean elections are enabled, and no live replica has a longer log",

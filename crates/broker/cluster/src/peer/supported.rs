@@ -18,7 +18,7 @@
 //! | 10 | leaders load and store the progress of share groups, and tell coordinators the offsets of their logs |
 //! | 11 | leaders tell coordinators where a share group begins |
 //! | 12 | followers grant the windows of replication streams |
-//! | 13 | heartbeats name the followers to which replication has stalled |
+//! | 13 | heartbeats name the followers to which replication has stalled, and ask to shed leaderships |
 
 use model::level;
 

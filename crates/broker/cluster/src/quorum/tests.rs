@@ -210,7 +210,15 @@ impl Group {
         let applied = u64::MAX >> 1;
         self.ask(
             member,
-            Heartbeat { broker, epoch, wants_to_leave: false, applied, stalled_followers: Vec::new() }.into(),
+            Heartbeat {
+                broker,
+                epoch,
+                wants_to_leave: false,
+                applied,
+                stalled_followers: Vec::new(),
+                sheds_leaders: false,
+            }
+            .into(),
         )
         .unwrap();
     }
@@ -404,7 +412,13 @@ fn a_controller_that_stops_does_not_tell_a_caller_that_its_own_node_does() {
     group.register(other);
     group.spawn(controller, async move { node.stop().await });
     let epoch = group.node(other).image().brokers()[&BrokerId(other)].epoch;
-    let beat =
-        Heartbeat { broker: BrokerId(other), epoch, wants_to_leave: false, applied: 0, stalled_followers: Vec::new() };
+    let beat = Heartbeat {
+        broker: BrokerId(other),
+        epoch,
+        wants_to_leave: false,
+        applied: 0,
+        stalled_followers: Vec::new(),
+        sheds_leaders: false,
+    };
     assert_eq!(group.ask(other, beat.into()), Err(SubmitError::Unknown));
 }

@@ -195,7 +195,7 @@ impl<'a> Plan<'a> {
             let settings = survey::changed_settings(client, None)?;
             client.set_broker_config(None, MODE, settings.get(MODE).map(String::as_str))
         };
-        // A move of a pinned topic pauses nothing, and setting the mode would then release the pins.
+        // A move of a pinned topic pauses nothing.
         let after =
             (begun > 0).then(|| client.persist(survey::balance).unwrap_or(BalanceReport { is_held: None, ..report }));
         if let Some(after) = after.filter(|it| it.is_held != Some(false))

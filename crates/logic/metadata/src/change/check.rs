@@ -44,7 +44,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
             broker_ids("seats", &member.seats)
         }
         Action::ChangeAccess(access) => access.check().map_err(ChangeError::Invalid),
-        Action::HoldBalancer(_) => Ok(()),
+        Action::HoldBalancer(hold) => hold.unpinned.iter().try_for_each(id),
         Action::BeginTerm(_) | Action::MarkRestored(_) | Action::MarkVotersRestored(_) => Ok(()),
         Action::BindVoter(bind) => id(&bind.directory_id),
         Action::FenceBrokers(fence) => {

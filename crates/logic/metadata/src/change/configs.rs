@@ -63,13 +63,13 @@ pub struct SetFeature {
 }
 
 /// See [`super::Action::HoldBalancer`].
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct HoldBalancer {
     #[prost(bool, tag = "1")]
     pub is_held: bool,
-    /// Whether no topic is pinned any longer.
-    #[prost(bool, tag = "2")]
-    pub unpins: bool,
+    /// The topics that are no longer pinned.
+    #[prost(message, repeated, tag = "2")]
+    pub unpinned: Vec<Id>,
 }
 
 /// See [`super::Action::DeclareDefaults`].

@@ -235,4 +235,6 @@ pub enum Reason {
     CutOff = 90,
     /// Leaders leave brokers that an operator has demoted.
     Demoted = 91,
+    /// Leaders leave brokers that are about to stop.
+    Shed = 92,
 }

@@ -35,7 +35,7 @@ use crate::limits;
 use loads::Loads;
 use planner::{BrokerState, Circumstances, Move};
 
-pub use hold::hold_balancer;
+pub use hold::{PINNED, hold_balancer};
 pub use loads::{DiskSpace, LoadReport, PartitionLoad};
 pub use planner::{Goal, Plan, Situation, plan};
 pub use report::{BalanceReport, PlannedMove, StuckReplica};
@@ -161,6 +161,7 @@ impl Balancer {
             is_held: image.is_assigned_by_hand(),
             brokers,
             placements_changed: self.placements_changed,
+            votes: (image.seats(), image.voter_goal().cloned()),
         }
     }
 }

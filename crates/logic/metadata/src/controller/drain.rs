@@ -41,7 +41,7 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
         return vec!["no other broker would be left".to_owned()];
     }
     let (brokers_left, domains) = (staying.len(), Domains::of(image));
-    let left = Left::of(&domains, broker, &staying);
+    let left = Left::of(image, &domains, broker, &staying);
     let mut obstacles = Vec::new();
     if let Some(topics) = topics_with(image, broker, |_, it| it.target().len() > brokers_left) {
         obstacles.push(format!(
@@ -97,25 +97,28 @@ struct Left<'a> {
     domains: &'a Domains,
     /// The numbers of brokers and of racks. A broker without a rack may stand in a further one.
     by_site: Vec<(usize, usize)>,
-    /// Whether the drained broker is the last of its site. Its replicas may then go anywhere.
-    gives_up_site: bool,
+    /// The sites to which any replica of a topic without a placement may go: all if the drained broker is the last of its
+    /// site, and else the homes if it is in one.
+    open: Vec<bool>,
 }
 
 impl<'a> Left<'a> {
-    fn of(domains: &'a Domains, drained: BrokerId, staying: &[BrokerId]) -> Left<'a> {
+    fn of(image: &Image, domains: &'a Domains, drained: BrokerId, staying: &[BrokerId]) -> Left<'a> {
         let of_site = |site| {
             let there = staying.iter().filter(|id| domains.location(**id).site == site);
             let racks = BTreeSet::from_iter(there.clone().map(|id| domains.location(*id).rack.ok_or(*id)));
             (there.count(), racks.len())
         };
         let by_site = Vec::from_iter((0..domains.site_count()).map(of_site));
-        let gives_up_site = by_site.get(domains.location(drained).site).is_none_or(|(brokers, _)| *brokers == 0);
-        Left { domains, by_site, gives_up_site }
+        let (site, homes) = (domains.location(drained).site, domains.homes(image));
+        let gives_up_site = by_site.get(site).is_none_or(|(brokers, _)| *brokers == 0);
+        let open = homes.iter().map(|is_home| gives_up_site || *is_home && homes[site]).collect();
+        Left { domains, by_site, open }
     }
 
     /// The numbers of brokers and of racks in the sites that the partition's replicas may go to.
     fn near(&self, partition: &Partition) -> (usize, usize) {
-        let is_near = |site| self.gives_up_site || self.domains.count(Domain::Site(site), partition.target()) > 0;
+        let is_near = |site| self.open[site] || self.domains.count(Domain::Site(site), partition.target()) > 0;
         let near = self.by_site.iter().enumerate().filter(|(site, _)| is_near(*site));
         near.fold((0, 0), |sum, (_, (brokers, racks))| (sum.0 + brokers, sum.1 + racks))
     }

@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{BrokerId, Monotonic, PartitionId};
+use model::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::balancer::Mode;
 use super::succession::{self, Policy};
 use super::unclean::{self, ReplicaReport, Reports};
-use super::{Decision, Rules, Standings};
+use super::{Decision, Rules};
 use crate::change::{Change, PartitionChange, Reason};
 use crate::image::{Image, Partition, Topic};
 
@@ -22,7 +22,7 @@ use crate::image::{Image, Partition, Topic};
 /// it is the preferred leader. Only partitions that the broker could lead right now count towards the imbalance.
 const IMBALANCE_PERCENT_MAX: usize = 10;
 /// Maximum number of elections in one round of balancing.
-const BALANCED_AT_ONCE_MAX: usize = 2500;
+pub const BALANCED_AT_ONCE_MAX: usize = 2500;
 /// Maximum number of elections in one round that relieves brokers. Such rounds do not wait for each other.
 const RELIEVED_AT_ONCE_MAX: usize = 1000;
 
@@ -137,39 +137,6 @@ fn may_prefer(image: &Image, before: &Partition, policy: Policy) -> bool {
         && policy.suits(image, preferred)
 }
 
-/// Decides when leadership returns to preferred leaders: at intervals, and after a full round as soon as all brokers have
-/// applied it. So the brokers set the pace, and never have more than one round to work off.
-pub struct LeaderReturn {
-    last_round: Monotonic,
-    /// The version of the metadata after the last round, if that has left work.
-    continues_at: Option<u64>,
-}
-
-impl LeaderReturn {
-    pub fn new(now: Monotonic) -> LeaderReturn {
-        LeaderReturn { last_round: now, continues_at: None }
-    }
-
-    /// The next round, if one is due. `known_everywhere` is the version that every live broker has applied.
-    pub fn round(
-        &mut self,
-        image: &Image,
-        (rules, standings): (&Rules, &Standings),
-        known_everywhere: u64,
-        now: Monotonic,
-    ) -> Vec<Change> {
-        let continues = self.continues_at.is_some_and(|version| known_everywhere >= version);
-        if !rules.balance_interval.is_some_and(|interval| continues || now.since(self.last_round) >= interval) {
-            return Vec::new();
-        }
-        let elected = returning(image, &standings.held(image, now), rules);
-        let is_full = elected.len() == BALANCED_AT_ONCE_MAX;
-        let changes = succession::changes(elected, Reason::Balanced);
-        (self.last_round, self.continues_at) = (now, is_full.then(|| image.version() + changes.len() as u64));
-        changes
-    }
-}
-
 /// One round of elections for preferred leaders that lead too few of their partitions. `held` brokers get none.
 pub(super) fn returning(image: &Image, held: &BTreeSet<BrokerId>, rules: &Rules) -> Vec<PartitionChange> {
     let partitions = || {
@@ -220,6 +187,16 @@ pub(super) fn relieve<'a>(
     is_unfit: impl Fn(BrokerId) -> bool,
     reason: Reason,
 ) -> Vec<Change> {
+    succession::changes(reliefs(image, rules, (topics, heirs), is_unfit, RELIEVED_AT_ONCE_MAX), reason)
+}
+
+pub(super) fn reliefs<'a>(
+    image: &Image,
+    rules: &Rules,
+    (topics, heirs): (impl Iterator<Item = &'a Arc<Topic>>, &Heirs),
+    is_unfit: impl Fn(BrokerId) -> bool,
+    count_max: usize,
+) -> Vec<PartitionChange> {
     let unfit: Vec<BrokerId> = image.leader_counts().keys().copied().filter(|id| is_unfit(*id)).collect();
     if unfit.is_empty() {
         return Vec::new();
@@ -238,7 +215,7 @@ pub(super) fn relieve<'a>(
             Some(succession::change(topic.id, *partition, &after))
         })
     });
-    succession::changes(elected.take(RELIEVED_AT_ONCE_MAX).collect(), reason)
+    elected.take(count_max).collect()
 }
 
 /// Returns the brokers that balancing skips for now: those with a live replica that is out of sync, and the leaders of

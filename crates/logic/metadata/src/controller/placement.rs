@@ -33,7 +33,7 @@ use spread::ShardSpreader;
 pub(super) struct Placer {
     image: Image,
     domains: Domains,
-    /// Found only when they are needed, because that takes a visit of every partition.
+    /// Found only when they are needed, because that may take a visit of every partition.
     homes: OnceCell<Vec<bool>>,
     /// Includes the partitions that this request has already placed.
     counts: PartitionCountsByBroker,

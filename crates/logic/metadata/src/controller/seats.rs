@@ -104,7 +104,10 @@ pub(super) fn vacate(image: &Image, node: BrokerId) -> (Seats, Vec<Change>) {
 
 /// The goal that these seats meet; `None` if they survive as many failures without one of them.
 fn goal_of(image: &Image, seats: &Seats) -> Option<VoterGoal> {
-    let has_sites = seats.len() >= SEATS_MIN && image.has_sites();
+    // Without placements, a rack such as `r1` is only a rack, and any other serves as well.
+    let has_sites = seats.len() >= SEATS_MIN
+        && (image.placements().next().is_some()
+            || image.brokers().values().any(|broker| broker.site() != broker.rack.as_deref()));
     let sites = seats.iter().filter(|_| has_sites).map(|node| site(image, *node).to_owned()).collect();
     (!is_one_too_many(seats.len())).then_some(VoterGoal { count: seats.len() as u32, sites })
 }

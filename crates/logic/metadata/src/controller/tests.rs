@@ -60,6 +60,7 @@ pub(super) fn beat(
         wants_to_leave,
         applied: image.version(),
         stalled_followers: Vec::new(),
+        sheds_leaders: false,
     };
     heartbeat(image, &beat, image.version(), &rules())
 }

@@ -84,7 +84,7 @@ impl Image {
             Action::AllocateProducerIds(block) => self.allocate_producer_ids(block),
             Action::SetFeature(feature) => self.set_feature(feature, delta),
             Action::FenceBrokers(fence) => self.fence(fence, delta),
-            Action::HoldBalancer(hold) => self.hold_balancer(*hold),
+            Action::HoldBalancer(hold) => self.hold_balancer(hold),
             Action::DeclareDefaults(declare) => {
                 delta.broker_configs.insert(None);
                 self.declare_defaults(declare)

@@ -86,11 +86,10 @@ impl Image {
         self.is_assigned_by_hand
     }
 
-    pub(super) fn hold_balancer(&mut self, HoldBalancer { is_held, unpins }: HoldBalancer) -> Result<(), String> {
-        self.is_assigned_by_hand = is_held;
-        let unpinned = Vec::from_iter(self.topics().filter(|topic| unpins && topic.is_pinned).map(|topic| topic.id));
-        unpinned.into_iter().try_for_each(|id| {
-            self.change_topic(id, |topic| {
+    pub(super) fn hold_balancer(&mut self, hold: &HoldBalancer) -> Result<(), String> {
+        self.is_assigned_by_hand = hold.is_held;
+        hold.unpinned.iter().try_for_each(|id| {
+            self.change_topic((*id).into(), |topic| {
                 topic.is_pinned = false;
                 Ok(())
             })

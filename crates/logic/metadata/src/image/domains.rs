@@ -1,15 +1,16 @@
 //! Failure domains: a broker is in a rack, and a rack is in a site. Each of the three can be lost as a whole.
 //!
 //! *Which core*: any. Pure.
-//! *Invariants*: racks are grouped into sites only once a placement is set, or a rack has the form `SITE/RACK`. Until
-//! then all brokers share one site without a name. After that, only the brokers without a rack do.
+//! *Invariants*: a rack of the form `SITE/RACK` is in that site. A plain rack is a site only if a placement names it. All
+//! other brokers share one site without a name.
 //! *Not here*: what a loss would stop (`survival`).
 //! *Why* a broker without a rack counts as standing in the fullest one: it may. As a rack of its own, it would get a
 //! replica of every partition.
 
-use std::collections::BTreeMap;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::BrokerId;
+use model::{BrokerId, level};
 
 use super::{Image, Partition, PartitionCountsByBroker};
 
@@ -34,6 +35,13 @@ pub struct Crowding {
     pub in_rack: usize,
 }
 
+impl Crowding {
+    /// Whether neither the site nor the rack is more crowded than with `other`.
+    pub fn is_within(self, other: Crowding) -> bool {
+        self.in_site <= other.in_site && self.in_rack <= other.in_rack
+    }
+}
+
 impl Location {
     pub fn crowding(self, others: impl Iterator<Item = Location> + Clone) -> Crowding {
         let near = others.filter(|other| other.site == self.site);
@@ -53,9 +61,11 @@ pub struct Domains {
 
 impl Domains {
     pub fn of(image: &Image) -> Domains {
-        let (has_sites, mut sites, mut racks) = (image.has_sites(), Vec::new(), Vec::new());
+        let (mut sites, mut racks) = (Vec::new(), Vec::new());
+        let placed = LazyCell::new(|| image.placed_sites());
         let locations = image.brokers().values().map(|broker| {
-            let site = index_of(&mut sites, broker.site().filter(|_| has_sites).map(str::to_owned));
+            let is_site = |site: &&str| broker.rack.as_deref() != Some(*site) || placed.contains(*site);
+            let site = index_of(&mut sites, broker.site().filter(is_site).map(str::to_owned));
             (broker.id, Location { site, rack: broker.rack.clone().map(|rack| index_of(&mut racks, rack)) })
         });
         Domains { locations: locations.collect(), sites, racks }
@@ -114,34 +124,41 @@ impl Domains {
         }
     }
 
-    /// For each site, whether it is a *home* of the topics without a placement. The homes are the sites that hold such
-    /// topics already. If the voters span sites, or there is no such topic, the voters' sites are homes too. A site that
-    /// has merely joined is none, because producers would wait for it.
+    /// For each site, whether it is a *home* of the topics without a placement. The homes are the sites of the voters, so
+    /// only an operator can add one: producers must not wait for a site that has merely joined. Earlier releases spread such
+    /// topics over all sites, so in their clusters a site that holds its share is a home too.
     pub fn homes(&self, image: &Image) -> Vec<bool> {
         if self.sites.len() < 2 {
             return vec![true; self.sites.len()];
         }
-        let unplaced = image.listed_topics().filter(|it| !it.is_pinned && image.placement(&it.configs).is_none());
+        // A site that only stands in for the voter of another is no home.
+        let (goal, seats) =
+            (image.voter_goal().map(|goal| &goal.sites).filter(|sites| !sites.is_empty()), image.seats());
+        let should_vote = |broker: BrokerId| match goal {
+            Some(sites) => sites.iter().any(|site| site == image.site(broker).unwrap_or_default()),
+            None => seats.contains(&broker),
+        };
+        let unplaced = image.listed_topics().take_while(|_| image.has_earlier_layout());
+        let unplaced = unplaced.filter(|it| !it.is_pinned && image.placement(&it.configs).is_none());
         let counts = PartitionCountsByBroker::default().with_topics(unplaced, 1);
         let most = self.locations.keys().map(|broker| counts.of(*broker).replicas).max().unwrap_or(0);
-        let votes = self.voter_sites(image);
-        let votes_count = most == 0 || votes.iter().filter(|has_votes| **has_votes).count() > 1;
-        let mut homes = if votes_count { votes } else { vec![false; self.sites.len()] };
-        // A few replicas that an operator has moved there make no site a home.
-        for (broker, location) in self.locations.iter().filter(|_| most > 0) {
-            homes[location.site] |= 2 * counts.of(*broker).replicas >= most;
+        let mut homes = vec![false; self.sites.len()];
+        for (broker, location) in &self.locations {
+            homes[location.site] |= should_vote(*broker) || most > 0 && 2 * counts.of(*broker).replicas >= most;
         }
         homes
     }
 
-    /// For each site, whether it should have a vote. A site that only stands in for another should not.
-    fn voter_sites(&self, image: &Image) -> Vec<bool> {
-        let goal = image.voter_goal().map(|goal| &goal.sites).filter(|sites| !sites.is_empty());
-        let has_vote = |site| match goal {
-            Some(wanted) => wanted.iter().any(|name| name == self.site_name(site).unwrap_or_default()),
-            None => self.count(Domain::Site(site), &image.seats()) > 0,
-        };
-        (0..self.sites.len()).map(has_vote).collect()
+    /// The sites that get no replicas and have none, each with its brokers.
+    pub fn unused_sites(&self, image: &Image) -> Vec<(Option<&str>, Vec<BrokerId>)> {
+        let placed = LazyCell::new(|| image.placed_sites());
+        let others = self.homes(image).into_iter().enumerate().filter(|(_, is_home)| !is_home);
+        let unnamed = others.filter(|(site, _)| self.site_name(*site).is_none_or(|name| !placed.contains(name)));
+        let with_brokers = unnamed.map(|(site, _)| {
+            let there = self.locations.iter().filter(|(_, location)| location.site == site);
+            (self.site_name(site), Vec::from_iter(there.map(|(broker, _)| *broker)))
+        });
+        with_brokers.filter(|(_, brokers)| !brokers.iter().any(|it| image.replica_counts().contains_key(it))).collect()
     }
 }
 
@@ -153,11 +170,14 @@ fn index_of<T: PartialEq>(known: &mut Vec<T>, name: T) -> usize {
 }
 
 impl Image {
-    /// Whether racks are grouped into sites. Otherwise a rack such as `r1` is only a rack.
-    pub fn has_sites(&self) -> bool {
-        let brokers = || self.brokers().values();
-        brokers().any(|broker| broker.site() != broker.rack.as_deref())
-            || brokers().any(|broker| broker.rack.is_some()) && self.placements().next().is_some()
+    fn placed_sites(&self) -> BTreeSet<String> {
+        self.placements().flat_map(|placement| placement.sites().to_vec()).map(|it| it.site).collect()
+    }
+
+    /// Whether an earlier release has created the cluster. It let replicas crowd a site, or a rack while none was free of
+    /// them. That layout stays, so that an upgrade moves nothing.
+    pub fn has_earlier_layout(&self) -> bool {
+        self.created_level() < level::CHOICES
     }
 
     /// Whether two replicas share the largest failure domain whose loss leaves the partition a replica: a site, or else a

@@ -1,11 +1,16 @@
 //! Racks and sites: where replicas go, and what the loss of one would stop.
 
 use metadata::image::{DRAINING, PLACEMENT};
-use metadata::survival::{losses, weaknesses};
+use metadata::survival::{Loss, weaknesses};
+use model::BrokerId;
 
 use crate::rig::{ABSENCE, Rig};
 
 const EAST: [&str; 3] = ["east/a", "east/b", "east/c"];
+
+fn losses(rig: &Rig) -> Vec<Loss> {
+    metadata::survival::losses(&rig.image.with_controller(Some(BrokerId(1))), |_| 2)
+}
 
 fn with_standby() -> Rig {
     let mut rig = Rig::new(&EAST);
@@ -62,7 +67,7 @@ fn a_broker_without_a_rack_gets_its_share_and_no_more() {
 #[test]
 fn the_loss_of_a_rack_is_foreseen_and_is_a_weakness_only_among_three() {
     let of_rack_a = |rig: &Rig| {
-        let loss = losses(&rig.image, |_| 2).into_iter().find(|loss| loss.name == "a")?;
+        let loss = losses(rig).into_iter().find(|loss| loss.name == "a")?;
         Some((loss.stops_metadata, loss.unwritable, loss.unreadable))
     };
     let weak =
@@ -74,16 +79,57 @@ fn the_loss_of_a_rack_is_foreseen_and_is_a_weakness_only_among_three() {
     rig.start(4, "b");
     assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 7, 7)), vec![]));
     rig.settle();
-    assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 7, 1)), vec![]));
+    assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 7, rig.leaders("")[..3].iter().sum())), vec![]));
     rig.start(5, "c");
     assert_eq!(weak(&rig), [("a".to_owned(), 6)]);
     rig.settle();
-    assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 1, 1)), vec![]));
+    assert_eq!((of_rack_a(&rig), weak(&rig)), (Some((true, 7, rig.leaders("")[..3].iter().sum())), vec![]));
 
-    let hurting = |rig: &Rig| {
-        Vec::from_iter(losses(&rig.image, |_| 2).into_iter().filter(|it| it.stops_anything()).map(|it| it.name))
-    };
+    let hurting =
+        |rig: &Rig| Vec::from_iter(losses(rig).into_iter().filter(|it| it.stops_anything()).map(|it| it.name));
     assert_eq!(hurting(&rig), ["a"]);
     rig.kill(5);
     assert_eq!(hurting(&rig), ["a", "b", "1", "2", "3", "4"]);
+}
+
+#[test]
+fn with_a_controller_left_only_the_partitions_without_enough_replicas_stop() {
+    let mut rig = Rig::new(&["a", "b", "c", "a", "a"]);
+    rig.create(&["orders"], 6, 3);
+    rig.pin("two", 2, &[1, 4, 2]);
+    rig.pin("all", 1, &[1, 4, 5]);
+    let stopped = losses(&rig).into_iter().filter(Loss::stops_anything);
+    let stopped = Vec::from_iter(stopped.map(|it| (it.name, it.stops_metadata, it.unwritable, it.unreadable)));
+    assert_eq!(stopped, [("a".to_owned(), false, 3, 1)]);
+}
+
+#[test]
+fn neither_a_wide_topic_nor_a_move_by_hand_makes_a_site_a_home() {
+    let mut rig = with_standby();
+    rig.create(&["wide"], 100, 5);
+    (0..30).for_each(|partition| rig.reassign("orders", partition, &[4, 5, 6]).unwrap());
+    rig.create(&["later"], 6, 3);
+    assert_eq!(rig.replicas("later"), [6, 6, 6, 0, 0, 0]);
+}
+
+#[test]
+fn a_site_that_returns_after_a_rebuild_gets_its_replicas_back() {
+    let mut rig = Rig::new(&["a/1", "b/1", "c/1", "a/2", "b/2"]);
+    rig.create(&["orders"], 12, 3);
+    rig.kill(3);
+    rig.run(2 * ABSENCE.as_secs());
+    assert_eq!(rig.replicas("")[2], 0);
+    rig.start(3, "c/1");
+    rig.settle();
+    assert_eq!((rig.replicas(""), weaknesses(&rig.image, |_| 2)), (vec![6, 6, 12, 6, 6], vec![]));
+}
+
+#[test]
+fn plain_racks_stay_one_site_when_another_joins() {
+    let mut rig = Rig::new(&["r1", "r2", "r3", "r4"]);
+    rig.create(&["orders"], 8, 3);
+    rig.start(5, "west/r1");
+    rig.kill(4);
+    rig.run(2 * ABSENCE.as_secs());
+    assert_eq!(rig.replicas(""), [8, 8, 8, 0, 0]);
 }

@@ -120,11 +120,16 @@ impl Fleet {
             if earlier.replicas.iter().any(|broker| self.rig.image.is_draining(*broker)) {
                 continue;
             }
-            assert_eq!(self.sites(now), self.sites(earlier), "{earlier:?} has become {now:?}");
+            let [sites, earlier_sites] = [now, earlier].map(|it| self.sites(it));
+            let fullest = |sites: &[&str]| sites.chunk_by(|one, next| one == next).map(<[_]>::len).max();
+            let has_several_homes =
+                self.racks[0].split_once('/').is_some_and(|(site, _)| !self.racks[1].starts_with(site));
+            let keeps_sites = sites == earlier_sites || has_several_homes && fullest(&sites) <= fullest(&earlier_sites);
+            assert!(keeps_sites, "{earlier:?} has become {now:?}");
             assert!(self.worst_loss(now) <= self.worst_loss(earlier), "{earlier:?} has become {now:?}");
             assert!(!self.rig.image.topic(id.topic_id).unwrap().is_pinned || now.replicas == earlier.replicas);
         }
-        assert_eq!(weaknesses(&self.rig.image, |_| 2).iter().find(|it| it.domain.0 == "rack"), None);
+        assert_eq!(weaknesses(&self.rig.image, |_| 2), []);
         let is_drained = |broker: &BrokerId| self.rig.image.is_draining(*broker);
         let left = self.rig.partitions().flat_map(|(_, it)| &it.replicas).filter(|it| is_drained(it)).count();
         assert_eq!(left as u64, self.rig.describe().stuck_count, "only replicas that are reported stay");

@@ -36,3 +36,14 @@ fn after_a_restart_of_all_brokers_one_round_of_elections_follows_the_other() {
     rig.run(11);
     assert_eq!(rig.leaders(""), [6_000; 3]);
 }
+
+#[test]
+fn a_broker_that_is_about_to_stop_sheds_its_leaderships_and_gets_them_back_if_it_stays() {
+    let mut rig = Rig::new(&[""; 3]);
+    rig.create(&["orders"], 9_000, 3);
+    rig.shed(3);
+    rig.run(1);
+    assert_eq!((rig.leaders("")[2], rig.elected), (0, 3_000));
+    rig.run(20);
+    assert_eq!(rig.leaders(""), [3_000; 3]);
+}

@@ -21,10 +21,11 @@ fn a_monitors_topic_stays_where_it_is_and_pauses_nothing() {
     assert!(spread(&rig.replicas("")) <= 1, "{:?}", rig.replicas(""));
 
     rig.reassign("orders", 0, &[1]).unwrap();
-    for pinned in [&["canary"][..], &[]] {
-        rig.set(None, MODE, "on").unwrap();
-        assert_eq!((rig.describe().is_held, rig.describe().pinned == pinned), (Some(false), true));
-    }
+    assert_eq!(rig.describe().is_held, Some(true));
+    (0..2).for_each(|_| rig.set(None, MODE, "on").unwrap());
+    assert_eq!((rig.describe().is_held, rig.describe().pinned), (Some(false), vec!["canary".to_owned()]));
+    rig.unpin("canary");
+    assert!(rig.describe().pinned.is_empty());
 }
 
 #[test]

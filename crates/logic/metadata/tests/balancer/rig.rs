@@ -26,7 +26,7 @@ pub(super) struct Rig {
     pub(super) copied: usize,
     pub(super) elected: usize,
     balancer: Balancer,
-    leader_return: LeaderReturn,
+    rounds: ElectionRounds,
     now: Monotonic,
 }
 
@@ -56,17 +56,8 @@ impl Rig {
         let balancer = Balancer::new(now);
         let voter = |id: i32| Member { raft_id: id as u64 + 1, node_id: BrokerId(id), directory_id: None };
         let image = Image::empty("cluster", (1..=3).map(voter));
-        let mut rig = Rig {
-            image,
-            rules,
-            loads,
-            disks,
-            copied: 0,
-            elected: 0,
-            balancer,
-            leader_return: LeaderReturn::new(now),
-            now,
-        };
+        let mut rig =
+            Rig { image, rules, loads, disks, copied: 0, elected: 0, balancer, rounds: ElectionRounds::new(now), now };
         let raise = SetFeature { name: level::FEATURE.to_owned(), level: level::NEWEST };
         rig.apply(&[Change::new(Action::SetFeature(raise))]);
         (1..).zip(racks).for_each(|(broker, rack)| rig.start(broker, rack));
@@ -104,6 +95,7 @@ impl Rig {
             wants_to_leave: false,
             applied,
             stalled_followers: Vec::new(),
+            sheds_leaders: false,
         };
         self.apply(&heartbeat(&self.image, &beat, applied, &self.rules).changes);
         self.balancer.on_load(broker, &LoadReport::default(), self.now);
@@ -178,6 +170,18 @@ impl Rig {
         result
     }
 
+    pub(super) fn unpin(&mut self, topic: &str) {
+        let operations = vec![ConfigOperation { name: PINNED.to_owned(), verb: ConfigVerb::Delete, value: None }];
+        let resources = vec![ConfigAlteration { target: ConfigTarget::Topic(topic.to_owned()), operations }];
+        let decision = alter_configs(&self.image, &resources, &self.rules);
+        self.conclude(AlterConfigs { resources, validate_only: false }.into(), decision.map(Reply::AlterConfigs));
+    }
+
+    /// The broker says that it is about to stop.
+    pub(super) fn shed(&mut self, broker: i32) {
+        self.rounds.on_shedding(BrokerId(broker), self.now);
+    }
+
     pub(super) fn reassign(&mut self, topic: &str, partition: i32, target: &[i32]) -> Result<(), ReassignError> {
         let target = Some(target.iter().copied().map(BrokerId).collect());
         let partitions = vec![Reassignment { partition: (topic.to_owned(), partition), target }];
@@ -216,7 +220,7 @@ impl Rig {
             self.report(INTERVAL);
             self.catch_up(self.partitions().map(|(id, _)| id).collect());
         }
-        let elections = self.leader_return.round(&self.image, (&rules, &standings), self.image.version(), self.now);
+        let elections = self.rounds.next(&self.image, (&rules, &standings), self.image.version(), self.now);
         self.apply(&elections);
         if let Some(situation) = self.balancer.situation(&self.image, &rules, &standings, self.now) {
             self.balancer.on_plan(plan(&situation));

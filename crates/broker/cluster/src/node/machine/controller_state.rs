@@ -12,7 +12,7 @@ use std::time::Duration;
 use metadata::change::{Action, Change};
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    LeaderReturn, Liveness, MembersError, advance_reassignments, approach_voter_goal, compact_offsets_topic,
+    ElectionRounds, Liveness, MembersError, advance_reassignments, approach_voter_goal, compact_offsets_topic,
     end_adoptions, fence_brokers, raise_level_if_due, recompute_leaders, relieve_cut_off, relieve_demoted,
     relieve_storeless,
 };
@@ -39,7 +39,7 @@ pub(super) struct ControllerState {
     pub(super) liveness: Liveness,
     pub(super) balancer: Balancer,
     began: Monotonic,
-    leader_return: LeaderReturn,
+    rounds: ElectionRounds,
     relieved: Monotonic,
     members: BTreeMap<u64, MemberHeard>,
 }
@@ -58,22 +58,25 @@ impl Default for ControllerState {
 
 impl ControllerState {
     fn new(term: u64, liveness: Liveness, now: Monotonic) -> ControllerState {
-        let (balancer, leader_return, members) = (Balancer::new(now), LeaderReturn::new(now), BTreeMap::new());
-        ControllerState { term, liveness, balancer, began: now, leader_return, relieved: now, members }
+        let (balancer, rounds, members) = (Balancer::new(now), ElectionRounds::new(now), BTreeMap::new());
+        ControllerState { term, liveness, balancer, began: now, rounds, relieved: now, members }
     }
 }
 
 impl Machine {
     /// Takes what a broker's request says about that broker.
     pub(super) fn on_request(&mut self, request: &Request, now: Monotonic) {
-        let ControllerState { liveness, balancer, .. } = &mut self.controller_state;
+        let ControllerState { liveness, balancer, rounds, .. } = &mut self.controller_state;
         match request {
             Request::RegisterBroker(RegisterBroker { registration }) => liveness.on_heard(registration.broker, 0, now),
-            Request::Heartbeat(Heartbeat { broker, epoch, applied, stalled_followers, .. })
+            Request::Heartbeat(Heartbeat { broker, epoch, applied, stalled_followers, sheds_leaders, .. })
                 if self.proposed.brokers().get(broker).is_some_and(|registered| registered.epoch == *epoch) =>
             {
                 liveness.on_heard(*broker, *applied, now);
                 self.standings.on_stalls_reported(*broker, stalled_followers, now);
+                if *sheds_leaders {
+                    rounds.on_shedding(*broker, now);
+                }
             }
             Request::AlterConfigs(alter) => balancer.on_configs(&alter.resources),
             Request::ReportLoad(report) => balancer.on_load(report.broker, &report.load, now),
@@ -173,9 +176,9 @@ impl Machine {
             let _ = self.propose_all(&relieve_demoted(&self.proposed, &self.rules()));
         }
         self.begin_planned_moves(now);
-        let (rules, ControllerState { liveness, leader_return, .. }) = (self.rules(), &mut self.controller_state);
+        let (rules, ControllerState { liveness, rounds, .. }) = (self.rules(), &mut self.controller_state);
         let known_everywhere = liveness.known_everywhere(&self.proposed);
-        let elections = leader_return.round(&self.proposed, (&rules, &self.standings), known_everywhere, now);
+        let elections = rounds.next(&self.proposed, (&rules, &self.standings), known_everywhere, now);
         let _ = self.propose_all(&elections);
     }
 

@@ -171,6 +171,7 @@ pub(super) fn heartbeat(broker: i32, epoch: BrokerEpoch) -> Request {
         wants_to_leave: false,
         applied: u64::MAX >> 1,
         stalled_followers: Vec::new(),
+        sheds_leaders: false,
     }
     .into()
 }

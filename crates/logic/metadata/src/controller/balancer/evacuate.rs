@@ -16,9 +16,9 @@ pub(super) fn brokers(layout: &mut Layout, state: BrokerState, goal: Goal) -> Ve
         |from| !(0..layout.nodes.len()).any(|it| layout.nodes[it].stays() && layout.share_site(from, it));
     let gives_up_site = Vec::from_iter((0..layout.nodes.len()).map(|it| goal == Goal::Drain && is_last_of_site(it)));
     // Producers must not begin to wait for another site, unless the operator gives this one up.
-    let keeps_sites = |layout: &Layout, part: &Part, from: usize, to| match part.is_placed {
-        true => layout.share_site(from, to),
-        false => gives_up_site[from] || part.replicas.iter().any(|other| layout.share_site(*other, to)),
+    let keeps_sites = |layout: &Layout, part: &Part, from: usize, to| {
+        let is_used = || gives_up_site[from] || part.replicas.iter().any(|other| layout.share_site(*other, to));
+        layout.keeps_sites(part, from, to) || !part.is_placed && is_used()
     };
     let must_leave = |layout: &Layout, _: &Part, from: usize| layout.nodes[from].state == state;
     let suits = |layout: &Layout, part: &Part, from, to| {
@@ -61,15 +61,20 @@ pub(super) fn full_disks(layout: &mut Layout) {
     relocate(layout, Goal::Space, must_leave, suits);
 }
 
-/// `needs_free_rack`: a replica moves only to a rack that has none of its partition.
-pub(super) fn crowded_racks(layout: &mut Layout, needs_free_rack: bool) {
-    let in_rack = |layout: &Layout, part: &Part, node, from| layout.crowding(&part.replicas, node, from).in_rack;
+/// Takes replicas from racks, and from homes, that have more than they must. See [`Image::has_earlier_layout`] for a
+/// cluster with that.
+///
+/// [`Image::has_earlier_layout`]: crate::image::Image::has_earlier_layout
+pub(super) fn crowded_domains(layout: &mut Layout, has_earlier_layout: bool) {
+    let spreads_sites = layout.has_several_homes() && !has_earlier_layout;
     let must_leave = |layout: &Layout, part: &Part, from: usize| {
-        part.is_free() && layout.nodes[from].location.rack.is_some() && in_rack(layout, part, from, from) > 0
+        let crowding = layout.crowding(&part.replicas, from, from);
+        let is_crowded = crowding.in_rack > 0 || spreads_sites && !part.is_placed && crowding.in_site > 0;
+        part.is_free() && layout.nodes[from].location.rack.is_some() && is_crowded
     };
     let suits = |layout: &Layout, part: &Part, from, to| {
-        let limit = if needs_free_rack { 1 } else { in_rack(layout, part, from, from) };
-        in_rack(layout, part, to, from) < limit && layout.may_move(part, from, to)
+        let [there, here] = [to, from].map(|node| layout.crowding(&part.replicas, node, from));
+        (if has_earlier_layout { there.in_rack == 0 } else { there < here }) && layout.may_move(part, from, to)
     };
     relocate(layout, Goal::Racks, must_leave, suits);
 }
@@ -97,7 +102,7 @@ fn relocate(
                     let rank = |to: usize| {
                         let is_full = layout.nodes[to].disk_share(part.load.bytes) > DISK_SHARE_LOW;
                         let crowding = layout.crowding(&part.replicas, to, from);
-                        (!layout.share_site(from, to), crowding, is_full, scale.excess(weight, to), counts[to])
+                        (!layout.keeps_sites(part, from, to), crowding, is_full, scale.excess(weight, to), counts[to])
                     };
                     let targets = (0..layout.nodes.len()).filter(|to| suits(layout, part, from, *to));
                     let Some(to) = targets.reduce(|best, to| if rank(to) < rank(best) { to } else { best }) else {

@@ -94,7 +94,7 @@ impl Sweep {
                 let is_wanted = gain > best_gain && lead >= self.lead_min && (!self.crosses_mean || excess > 0.0);
                 let is_allowed = || match role {
                     Role::Replica => layout.may_move(part, from, to),
-                    Role::Leader => layout.may_lead(part, from, to),
+                    Role::Leader => layout.keeps_sites(part, from, to),
                 };
                 if is_wanted && is_allowed() {
                     (best, best_gain) = (Some((from, to)), gain);

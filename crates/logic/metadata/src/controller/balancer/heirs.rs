@@ -49,7 +49,7 @@ fn is_candidate(layout: &Layout, index: usize, node: usize) -> bool {
     let part = &layout.parts[index];
     layout.nodes[node].state == BrokerState::Steady
         && part.replicas.contains(&node)
-        && layout.may_lead(part, part.replicas[0], node)
+        && layout.keeps_sites(part, part.replicas[0], node)
 }
 
 fn prefer(layout: &mut Layout, index: usize, heir: usize) {

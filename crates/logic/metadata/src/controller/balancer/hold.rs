@@ -5,34 +5,42 @@
 //! that broker with others.
 //! *Why* a pin holds one topic, and outlasts new brokers: monitors place their own topic, and restore it at each round.
 
-use model::level;
+use model::{Id, level};
 
-use super::{MODE, Mode};
+use super::MODE;
 use crate::change::{Action, Change, HoldBalancer};
-use crate::controller::{ConfigTarget, Decision};
+use crate::controller::{ConfigTarget, ConfigVerb, Decision};
 use crate::image::Image;
 use crate::request::{Reply, Request};
 
+/// Deleting this config of a topic releases its pin. It is never stored or shown, because tools would copy it to Kafka.
+pub const PINNED: &str = "balance.pinned";
+
 /// The change that must accompany the decision about a client's request, if any.
 pub fn hold_balancer(image: &Image, request: &Request, decision: &Decision<Reply>) -> Option<Change> {
-    let is_held = image.is_assigned_by_hand();
-    let hold = match mode_set_by(request, &decision.outcome) {
-        _ if image.level() < level::BALANCE => return None,
-        Some(_) if is_held => HoldBalancer { is_held: false, unpins: false },
-        Some(Some(Mode::On)) if image.topics().any(|it| it.is_pinned) => HoldBalancer { is_held: false, unpins: true },
-        None if !is_held && assigns_by_hand(image, request, decision) => HoldBalancer { is_held: true, unpins: false },
-        Some(_) | None => return None,
-    };
-    Some(Change::new(Action::HoldBalancer(hold)))
-}
-
-/// The mode that the request has set for all brokers; `Some(None)` if it has restored the default.
-fn mode_set_by(request: &Request, reply: &Reply) -> Option<Option<Mode>> {
-    let (Request::AlterConfigs(alter), Reply::AlterConfigs(results)) = (request, reply) else { return None };
-    let of_all = alter.resources.iter().find(|it| it.target == ConfigTarget::AllBrokers)?;
-    let operation = of_all.operations.iter().find(|operation| operation.name == MODE)?;
-    let mode = operation.value.as_deref().and_then(|name| Mode::named(name.trim()));
-    (!alter.validate_only && has_succeeded(results, &ConfigTarget::AllBrokers)).then_some(mode)
+    let was_held = image.is_assigned_by_hand();
+    let mut hold =
+        HoldBalancer { is_held: was_held || assigns_by_hand(image, request, decision), unpinned: Vec::new() };
+    if let (Request::AlterConfigs(alter), Reply::AlterConfigs(results)) = (request, &decision.outcome) {
+        for resource in alter.resources.iter().filter(|_| !alter.validate_only) {
+            let named = |name| {
+                resource
+                    .operations
+                    .iter()
+                    .find(|it| it.name == name)
+                    .filter(|_| has_succeeded(results, &resource.target))
+            };
+            match &resource.target {
+                ConfigTarget::AllBrokers if named(MODE).is_some() => hold.is_held = false,
+                ConfigTarget::Topic(name) if named(PINNED).is_some_and(|it| it.verb == ConfigVerb::Delete) => {
+                    hold.unpinned.extend(image.topic_by_name(name).filter(|it| it.is_pinned).map(|it| Id::from(it.id)));
+                }
+                _ => {}
+            }
+        }
+    }
+    let is_new = image.level() >= level::BALANCE && (hold.is_held != was_held || !hold.unpinned.is_empty());
+    is_new.then(|| Change::new(Action::HoldBalancer(hold)))
 }
 
 /// Whether the request changes replicas that no pin protects.

@@ -1,8 +1,8 @@
 //! The planner's working copy of the assignment, and the limits that every move keeps.
 //!
-//! *Invariants*: brokers are named by their index here. An optional move keeps a replica in its site, and puts no more
-//! replicas of a partition into one rack than the fullest had. A leader changes sites only between the homes of a topic
-//! without a placement.
+//! *Invariants*: brokers are named by their index here. An optional move takes a replica or a leader to another site
+//! only between the homes of a topic without a placement. It puts no more replicas of a partition into one site or rack than
+//! the fullest had.
 //!
 //! A move normally leaves the target disk at most 75 % full. If the source disk is fuller than that, the target may
 //! become about as full as the source. A rebuild or a drain may fill the target until only 1 GiB is free. If a disk
@@ -134,12 +134,17 @@ impl Layout {
             && node.used_bytes + part.load.bytes + DISK_RESERVE_BYTES.min(node.total_bytes / 20.0) <= node.total_bytes
     }
 
+    pub(super) fn has_several_homes(&self) -> bool {
+        let mut sites = self.nodes.iter().filter(|node| node.is_home).map(|node| node.location.site);
+        sites.next().is_some_and(|first| sites.any(|site| site != first))
+    }
+
     pub(super) fn share_site(&self, one: usize, other: usize) -> bool {
         self.nodes[one].location.site == self.nodes[other].location.site
     }
 
-    /// Whether the leadership may go from one replica to another.
-    pub(super) fn may_lead(&self, part: &Part, from: usize, to: usize) -> bool {
+    /// Whether the sites let a replica, or the leadership, go from one broker to another.
+    pub(super) fn keeps_sites(&self, part: &Part, from: usize, to: usize) -> bool {
         self.share_site(from, to) || !part.is_placed && self.nodes[from].is_home && self.nodes[to].is_home
     }
 
@@ -149,15 +154,15 @@ impl Layout {
         self.nodes[node].location.crowding(others.map(|other| self.nodes[*other].location))
     }
 
-    /// Whether an optional move may take a replica from one broker to another: it must not crowd a rack, or fill a
+    /// Whether an optional move may take a replica from one broker to another: it must not crowd a domain, or fill a
     /// disk. Where all disks are rather full, it may go to one that is about as full as its own.
     pub(super) fn may_move(&self, part: &Part, from: usize, to: usize) -> bool {
         let share_max = DISK_SHARE_LOW.max(self.nodes[from].disk_share(0.0) + 0.01);
         self.nodes[to].is_ready
-            && self.share_site(from, to)
+            && self.keeps_sites(part, from, to)
             && self.has_room(part, to)
             && self.nodes[to].disk_share(part.load.bytes) <= share_max
-            && self.crowding(&part.replicas, to, from) <= self.crowding(&part.replicas, from, from)
+            && self.crowding(&part.replicas, to, from).is_within(self.crowding(&part.replicas, from, from))
     }
 
     /// Gives `to` the place of `from` among a partition's replicas. If both have a replica, they swap their places.

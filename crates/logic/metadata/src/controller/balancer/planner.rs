@@ -5,17 +5,18 @@
 //! counts begun moves as complete. So a plan that is made halfway through another continues that one.
 //! *Why* leaders are moved by reordering the replicas: the return to preferred leaders then has the same aim.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::injected::InjectedFaults;
-use model::{BrokerId, Monotonic, PartitionId, level};
+use model::{BrokerId, Monotonic, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::loads::Loads;
 use super::scale::Role;
 use super::{BalancerSettings, Mode, evacuate, even, sites};
+use crate::change::VoterGoal;
 use crate::controller::elections::Heirs;
 use crate::image::{BrokerList, Image};
 
@@ -40,6 +41,8 @@ pub(super) struct Circumstances {
     pub(super) is_held: bool,
     pub(super) brokers: BTreeMap<BrokerId, BrokerState>,
     pub(super) placements_changed: u64,
+    /// The seats and their goal, which decide the homes.
+    pub(super) votes: (BTreeSet<BrokerId>, Option<VoterGoal>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +78,7 @@ pub enum Goal {
     Placement,
     /// A replica is on a disk that is nearly full.
     Space,
-    /// A rack has more replicas of the partition than it must.
+    /// A rack or a site has more replicas of the partition than it must.
     Racks,
     Replicas,
     Leaders,
@@ -160,8 +163,7 @@ pub fn plan(situation: &Situation) -> Plan {
         decided.get_or_insert_with(|| take(layout));
     }
     if balances {
-        // An upgrade moves nothing, and earlier releases have left three replicas in one rack beside one in another.
-        evacuate::crowded_racks(layout, situation.image.created_level() < level::CHOICES);
+        evacuate::crowded_domains(layout, situation.image.has_earlier_layout());
         even::spread(layout, Role::Replica);
         if situation.moves_leaders {
             even::spread(layout, Role::Leader);

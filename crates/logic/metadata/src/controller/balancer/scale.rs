@@ -1,6 +1,6 @@
 //! Measures how unevenly the brokers are loaded, and what a move would gain.
 //!
-//! Each broker has a total in three dimensions: count, bytes and rate, as multiples of the mean of its site. The
+//! Each broker has a total in three dimensions: count, bytes and rate, as multiples of the mean of its pool. The
 //! imbalance is the sum of the squares of all differences from that mean. A move must lower it by more than its friction, which is in
 //! proportion to what moves.
 //!
@@ -51,11 +51,6 @@ impl Role {
         }
     }
 
-    /// Brokers are compared with those that they can exchange this role with: those of their site, or of all homes.
-    fn pool(self, node: &Node) -> Option<usize> {
-        Some(node.location.site).filter(|_| self == Role::Replica || !node.is_home)
-    }
-
     /// For each broker, in how many of the topic's partitions it has this role.
     pub(super) fn counts(self, layout: &Layout, topic: &Range<usize>) -> Vec<i32> {
         let mut counts = vec![0; layout.nodes.len()];
@@ -81,7 +76,7 @@ impl Scale {
         }
         let mut pools = BTreeMap::<_, (Weight, f64)>::new();
         for (node, total) in layout.nodes.iter().zip(&totals) {
-            let (sum, staying) = pools.entry(role.pool(node)).or_default();
+            let (sum, staying) = pools.entry(pool(node)).or_default();
             add(sum, *total, 1.0);
             *staying += f64::from(node.stays());
         }
@@ -89,7 +84,7 @@ impl Scale {
         // The fullest pool gives the unit, so an empty site that joins changes no tolerance.
         let unit = std::array::from_fn(|it| pools.values().map(|pool| mean(pool)[it]).fold(MEAN_MIN[it], f64::max));
         for (node, total) in layout.nodes.iter().zip(&mut totals) {
-            add(total, mean(&pools[&role.pool(node)]), -1.0);
+            add(total, mean(&pools[&pool(node)]), -1.0);
             *total = divide(*total, unit);
         }
         Scale { role, unit, totals }
@@ -132,6 +127,11 @@ impl Scale {
     pub(super) fn add(&mut self, weight: Weight, node: usize, factor: f64) {
         add(&mut self.totals[node], weight, factor);
     }
+}
+
+/// A broker is compared with those that it can exchange replicas with: those of its site, or of all homes.
+fn pool(node: &Node) -> Option<usize> {
+    Some(node.location.site).filter(|_| !node.is_home)
 }
 
 fn add(sum: &mut Weight, weight: Weight, factor: f64) {

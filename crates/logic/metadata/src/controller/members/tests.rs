@@ -73,6 +73,7 @@ impl Cluster {
             wants_to_leave: false,
             applied,
             stalled_followers: Vec::new(),
+            sheds_leaders: false,
         };
         self.take(heartbeat(&self.image, &beat, 0, &rules())).unwrap();
         self.promote();
@@ -277,7 +278,9 @@ fn created_in(racks: &[&str]) -> Cluster {
 
 #[test]
 fn the_votes_spread_over_the_racks_of_their_site_once_it_has_three_and_all_voters_answer() {
-    for [a, b, c, elsewhere] in [["a", "b", "c", "b"], ["east/a", "east/b", "east/c", "west/a"]] {
+    for [a, b, c, elsewhere] in
+        [["a", "b", "c", "b"], ["a", "b", "c", "west/a"], ["east/a", "east/b", "east/c", "west/a"]]
+    {
         let mut cluster = created_in(&[a, a, a, b, elsewhere]);
         assert_eq!(cluster.state(), (vec![1, 2, 3], vec![]));
         cluster.silent = vec![2];
@@ -303,6 +306,13 @@ fn voters_that_an_operator_may_have_chosen_stay_and_the_moves_are_named() {
         let crowded = CrowdedVotes { domain: ("rack", "a".into()), votes: 3, voters: 3, moves, is_automatic: false };
         assert_eq!(cluster.state(), (vec![1, 2, 3], vec![VoterGap::Crowded(crowded)]));
     }
+}
+
+#[test]
+fn no_move_of_a_vote_is_promised_that_would_not_come() {
+    let mut cluster = created_in(&["a", "a"]);
+    cluster.start_in(4, "b");
+    assert_eq!(cluster.state(), (vec![1, 2, 3], vec![]), "broker 3 has no rack, so there are only two");
 }
 
 #[test]

@@ -71,7 +71,8 @@ impl<'a> Ring<'a> {
                     // A broker that leads few partitions gets the next leader, and a replica with it.
                     let rank = |slot: &usize| (added[*slot], totals[*slot].replicas, Reverse(totals[*slot].leaders));
                     let lower = (0..self.turns).filter(|to| rank(to) < rank(&from) && !slots.contains(to));
-                    let keeps_racks = |to: &usize| self.crowding(slots, from, *to) <= self.crowding(slots, from, from);
+                    let keeps_racks =
+                        |to: &usize| self.crowding(slots, from, *to).is_within(self.crowding(slots, from, from));
                     slots[place] = lower.filter(keeps_racks).min_by_key(rank).unwrap_or(from);
                     added[slots[place]] += 1;
                     has_moved |= slots[place] != from;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use model::BrokerId;
 
-use super::{SEATS_MIN, Seats, candidates, goal_of, set_seats, voters};
+use super::{SEATS_MIN, Seats, candidates, goal_of, is_one_too_many, set_seats, voters};
 use crate::change::Change;
 use crate::image::{Domain, Domains, Image};
 use crate::request::Quorum;
@@ -35,15 +35,21 @@ pub(super) fn begin(image: &Image, quorum: &Quorum) -> Option<Change> {
     if image.are_voters_chosen() || !share_rack || !all_vote || racks().len() < SEATS_MIN {
         return None;
     }
-    let ready = Vec::from_iter(candidates(image, &seats).filter(|node| voters::is_ready(image, quorum, *node)));
+    let ready = Vec::from_iter(spare(image, &seats).filter(|node| voters::is_ready(image, quorum, *node)));
     let (_, moves) = out_of_rack(&Domains::of(image), &seats, &ready)?;
-    let goal = goal_of(image, &seats)?;
-    seats.insert(moves.first()?.1);
+    let (from, to) = *moves.first()?;
+    let goal = goal_of(image, &seats.iter().map(|seat| if *seat == from { to } else { *seat }).collect())?;
+    seats.insert(to);
     Some(set_seats(&seats, Some(goal)))
 }
 
+/// The learners that may get a vote unasked. An operator distrusts a demoted one.
+fn spare(image: &Image, seats: &Seats) -> impl Iterator<Item = BrokerId> {
+    candidates(image, seats).filter(|node| !image.is_demoted(*node))
+}
+
 pub(super) fn crowded(image: &Image, voting: &Seats) -> Option<CrowdedVotes> {
-    let (domains, spare) = (Domains::of(image), Vec::from_iter(candidates(image, voting)));
+    let (domains, spare) = (Domains::of(image), Vec::from_iter(spare(image, voting)));
     let (domain, moves) =
         out_of_site(image, &domains, voting, &spare).or_else(|| out_of_rack(&domains, voting, &spare))?;
     Some(CrowdedVotes {
@@ -51,7 +57,7 @@ pub(super) fn crowded(image: &Image, voting: &Seats) -> Option<CrowdedVotes> {
         votes: domains.count(domain, voting),
         voters: voting.len(),
         moves,
-        is_automatic: matches!(domain, Domain::Rack(_)) && !image.are_voters_chosen(),
+        is_automatic: matches!(domain, Domain::Rack(_)) && !image.are_voters_chosen() && !is_one_too_many(voting.len()),
     })
 }
 
@@ -60,7 +66,11 @@ type Moves = (Domain, Vec<(BrokerId, BrokerId)>);
 fn out_of_rack(domains: &Domains, seats: &Seats, spare: &[BrokerId]) -> Option<Moves> {
     let rack = |node| domains.location(node).rack.map(Domain::Rack);
     let share_site = |from, to| domains.location(from).site == domains.location(to).site;
-    moves(domains, (seats, spare), rack, share_site)
+    let racks_beside = |node: BrokerId| {
+        let near = seats.iter().chain(spare).filter(|other| share_site(node, **other));
+        BTreeSet::from_iter(near.filter_map(|other| rack(*other))).len()
+    };
+    moves(domains, (seats, spare), rack, share_site).filter(|(_, moves)| racks_beside(moves[0].0) >= SEATS_MIN)
 }
 
 /// Only sites with synchronous replicas count, because only they could go on without an operator.

@@ -136,6 +136,7 @@ impl Stage {
             wants_to_leave: false,
             applied: self.image.version(),
             stalled_followers: Vec::new(),
+            sheds_leaders: false,
         };
         let mut known_everywhere = self.image.version();
         while let Some(word) = words.next() {
