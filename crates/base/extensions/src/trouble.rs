@@ -131,7 +131,7 @@ kinds! {
          the leader's network. If they are lost, a lower `min.insync.replicas` lets producers go on with fewer copies.";
     UnderReplicated = "under-replicated", Warning, FAILS,
         "A replica is not in sync.",
-        "Clients notice nothing. Do not stop another broker until it has caught up. If its broker runs, check the \
+        "That alone stops no client. Do not stop another broker until it has caught up. If its broker runs, check the \
          disk, the network and the throttles.";
     MinIsrHigh = "min-isr-high", Notice, ADVISES,
         "A `min.insync.replicas` above 2 leaves a topic no replica to spare.",

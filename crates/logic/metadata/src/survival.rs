@@ -99,7 +99,7 @@ pub fn weaknesses(image: &Image, minimum: impl Fn(&Topic) -> usize) -> Vec<Weakn
             let (all, needed) = (replicas.len(), minimum.min(replicas.len()));
             for (domain, held) in holding(&domains, &replicas).filter(|(_, held)| *held > 1) {
                 let fewest = match domain {
-                    Domain::Site(_) if !is_placed && !is_earlier => fewest_in_one(&room.homes, all),
+                    Domain::Site(_) if !is_placed && !is_earlier && held < all => fewest_in_one(&room.homes, all),
                     Domain::Rack(rack) => {
                         room.fewest_in_rack(&domains, rack, &replicas).filter(|it| *it == 1 || !is_earlier)
                     }
@@ -135,7 +135,8 @@ impl Room {
             location.rack.into_iter().for_each(|rack| *by_site[location.site].entry(rack).or_default() += 1);
         }
         let racks = Vec::from_iter(by_site.into_iter().map(|racks| Vec::from_iter(racks.into_values())));
-        let homes = racks.iter().zip(domains.homes(image)).filter(|(racks, is_home)| *is_home && !racks.is_empty());
+        let homes =
+            racks.iter().zip(domains.named_homes(image)).filter(|(racks, is_home)| *is_home && !racks.is_empty());
         Room { homes: homes.map(|(racks, _)| racks.iter().sum()).collect(), racks }
     }
 

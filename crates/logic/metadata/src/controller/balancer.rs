@@ -114,8 +114,8 @@ impl Balancer {
     }
 
     /// Takes the leaderships from draining brokers, and then begins the planned moves that their brokers have room for.
-    /// A move that no longer fits is dropped, and so are these moves
-    /// if the changes are not committed: the next plan has whatever is still needed.
+    /// A move that no longer fits is dropped, and so are these moves if the changes are not committed: the next plan has
+    /// whatever is still needed.
     pub fn begin_moves(&mut self, image: &Image, rules: &Rules, standings: &Standings, now: Monotonic) -> Vec<Change> {
         if self.is_planning || self.plan.as_ref().is_none_or(|plan| plan.moves.is_empty() && plan.heirs.is_none()) {
             return Vec::new();

@@ -110,7 +110,7 @@ impl<'a> Left<'a> {
             (there.count(), racks.len())
         };
         let by_site = Vec::from_iter((0..domains.site_count()).map(of_site));
-        let (site, homes) = (domains.location(drained).site, domains.homes(image));
+        let (site, homes) = (domains.location(drained).site, domains.named_homes(image));
         let gives_up_site = by_site.get(site).is_none_or(|(brokers, _)| *brokers == 0);
         let open = homes.iter().map(|is_home| gives_up_site || *is_home && homes[site]).collect();
         Left { domains, by_site, open }

@@ -3,8 +3,8 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the seats are the goal, as the cluster was created or as an operator has changed them. The removal of a
 //! broker with a seat, or a vote that leaves a crowded rack (`spread`), makes the two differ. The image then keeps the goal
-//! until it is met again, or until an operator sets a vote.
-//! A vote moves by a promotion and then a demotion, so the voters never become fewer on the way.
+//! until it is met again, or until an operator sets a vote. A vote that the goal moves is added before the other is taken,
+//! so the voters never become fewer on the way.
 //! *Not here*: when a promotion or demotion is safe (`voters`).
 //! *Why* a broker of another site stands in: two voters survive no failure, while three survive one.
 

@@ -149,6 +149,12 @@ impl Domains {
         homes
     }
 
+    /// The homes between which replicas may move. The site without a name is left out: while an operator renames the racks
+    /// one by one, it stands for the same place as another.
+    pub fn named_homes(&self, image: &Image) -> Vec<bool> {
+        self.homes(image).into_iter().zip(&self.sites).map(|(is_home, name)| is_home && name.is_some()).collect()
+    }
+
     /// The sites that get no replicas and have none, each with its brokers.
     pub fn unused_sites(&self, image: &Image) -> Vec<(Option<&str>, Vec<BrokerId>)> {
         let placed = LazyCell::new(|| image.placed_sites());

@@ -1,5 +1,6 @@
 //! Racks and sites: where replicas go, and what the loss of one would stop.
 
+use metadata::change::{Action, Change, SetSeats};
 use metadata::image::{DRAINING, PLACEMENT};
 use metadata::survival::{Loss, weaknesses};
 use model::BrokerId;
@@ -132,4 +133,25 @@ fn plain_racks_stay_one_site_when_another_joins() {
     rig.kill(4);
     rig.run(2 * ABSENCE.as_secs());
     assert_eq!(rig.replicas(""), [8, 8, 8, 0, 0]);
+}
+
+#[test]
+fn a_vote_in_another_site_takes_no_partition_there() {
+    let mut rig = with_standby();
+    rig.start(7, "north/a");
+    let seats = SetSeats { seats: vec![1, 2, 3, 4, 7], goal: None, are_chosen: true };
+    rig.apply(&[Change::new(Action::SetSeats(seats))]);
+    rig.settle();
+    assert_eq!((rig.copied, weaknesses(&rig.image, |_| 2)), (0, vec![]));
+}
+
+#[test]
+fn racks_get_their_site_one_by_one_without_a_copy() {
+    let mut rig = Rig::new(&["r1", "r2", "r3"].repeat(2));
+    rig.create(&["orders"], 24, 3);
+    for (broker, rack) in (1..).zip(["east/r1", "east/r2", "east/r3"].repeat(2)) {
+        rig.start(broker, rack);
+        rig.settle();
+    }
+    assert_eq!(rig.copied, 0);
 }

@@ -1,8 +1,8 @@
 //! The planner's working copy of the assignment, and the limits that every move keeps.
 //!
 //! *Invariants*: brokers are named by their index here. An optional move takes a replica or a leader to another site
-//! only between the homes of a topic without a placement. It puts no more replicas of a partition into one site or rack than
-//! the fullest had.
+//! only between homes, and only if its partition has no placement and spans sites already. It puts no more replicas of a
+//! partition into one site or rack than the fullest had.
 //!
 //! A move normally leaves the target disk at most 75 % full. If the source disk is fuller than that, the target may
 //! become about as full as the source. A rebuild or a drain may fill the target until only 1 GiB is free. If a disk
@@ -36,6 +36,8 @@ pub(super) struct Layout {
     /// those of coordinators, whose many idle partitions would hide an imbalance of a few busy ones.
     pub(super) classes: [Vec<Range<usize>>; 2],
     replicas_max: usize,
+    /// An injected fault.
+    crosses_any_site: bool,
 }
 
 pub(super) struct Node {
@@ -44,7 +46,7 @@ pub(super) struct Node {
     /// Whether the broker may gain from an optional move.
     pub(super) is_ready: bool,
     pub(super) location: Location,
-    /// See [`Domains::homes`].
+    /// See [`Domains::named_homes`].
     pub(super) is_home: bool,
     replicas: usize,
     used_bytes: f64,
@@ -122,7 +124,13 @@ impl Layout {
             }
             classes[usize::from(has_coordinators(&topic.name))].push(first..parts.len());
         }
-        Layout { nodes, parts, classes, replicas_max: situation.replicas_max }
+        Layout {
+            nodes,
+            parts,
+            classes,
+            replicas_max: situation.replicas_max,
+            crosses_any_site: situation.injected.balance_across_sites,
+        }
     }
 
     /// Whether a broker can take a replica of the partition at all.
@@ -143,9 +151,15 @@ impl Layout {
         self.nodes[one].location.site == self.nodes[other].location.site
     }
 
-    /// Whether the sites let a replica, or the leadership, go from one broker to another.
+    /// Whether the sites let an optional move take a replica, or the leadership, from one broker to another. A partition in
+    /// one site stays there: a new vote makes another site a home, if only for the seconds of a switch.
     pub(super) fn keeps_sites(&self, part: &Part, from: usize, to: usize) -> bool {
-        self.share_site(from, to) || !part.is_placed && self.nodes[from].is_home && self.nodes[to].is_home
+        let spans_sites = || self.crosses_any_site || part.replicas.iter().any(|other| !self.share_site(from, *other));
+        self.share_site(from, to) || !part.is_placed && self.are_at_home(from, to) && spans_sites()
+    }
+
+    pub(super) fn are_at_home(&self, one: usize, other: usize) -> bool {
+        self.nodes[one].is_home && self.nodes[other].is_home
     }
 
     /// The crowding of `node` among `replicas`, without the one on `except`.
@@ -220,7 +234,7 @@ impl Layout {
 /// In the order of their ids.
 fn nodes(situation: &Situation) -> Vec<Node> {
     let (domains, busy) = (Domains::of(&situation.image), elections::busy_brokers(&situation.image));
-    let homes = domains.homes(&situation.image);
+    let homes = domains.named_homes(&situation.image);
     let nodes = situation.circumstances.brokers.iter().map(|(id, state)| {
         let location = domains.location(*id);
         let space = situation.loads.space(*id).filter(|space| space.total_bytes > 0);
@@ -228,8 +242,8 @@ fn nodes(situation: &Situation) -> Vec<Node> {
             id: *id,
             state: *state,
             is_ready: *state == BrokerState::Steady && !busy.contains(id),
-            location: if situation.injected.balance_across_sites { Location { site: 0, ..location } } else { location },
-            is_home: homes[location.site],
+            location,
+            is_home: homes[location.site] || situation.injected.balance_across_sites,
             replicas: 0,
             used_bytes: space.map_or(0, |space| space.total_bytes.saturating_sub(space.free_bytes)) as f64,
             total_bytes: space.map_or(f64::INFINITY, |space| space.total_bytes as f64),

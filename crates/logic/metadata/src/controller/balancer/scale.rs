@@ -1,8 +1,8 @@
 //! Measures how unevenly the brokers are loaded, and what a move would gain.
 //!
 //! Each broker has a total in three dimensions: count, bytes and rate, as multiples of the mean of its pool. The
-//! imbalance is the sum of the squares of all differences from that mean. A move must lower it by more than its friction, which is in
-//! proportion to what moves.
+//! imbalance is the sum of the squares of all differences from that mean. A move must lower it by more than its
+//! friction, which is in proportion to what moves.
 //!
 //! *Why* one sum: goals that are pursued in turn undo each other, whereas moves that all lower one number must end.
 //! *Why* friction: sizes and rates keep changing, and without it there would always be something to gain.
