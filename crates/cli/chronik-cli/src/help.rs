@@ -26,7 +26,7 @@ Cluster   health, top    say what is wrong, and who causes the load
                          add-voter, remove-voter, finish-upgrade, log-level
           partition      list, move, moves, cancel, throttle, replicate,
                          elect, accept-loss, set-aside
-          balance        plan, mode
+          balance        plan, mode, unpin
           site           switch, fail-over
 Set up    take-over      copy, status, group, promote, verify, users
 Tools     init-secure, convert, completions, flamegraph, bug-report
