@@ -196,8 +196,13 @@ impl Client {
     /// Sets or removes a dynamic config of one broker, or of all.
     pub fn set_broker_config(&mut self, broker: Option<i32>, name: &str, value: Option<&str>) -> Result<(), Failure> {
         let broker = broker.map(|id| id.to_string()).unwrap_or_default();
+        self.set_config((BROKER_RESOURCE, &broker), name, value)
+    }
+
+    /// Sets or removes a config of any resource.
+    pub fn set_config(&mut self, of: requests::ConfigResource, name: &str, value: Option<&str>) -> Result<(), Failure> {
         let operation = if value.is_some() { SET } else { DELETE };
-        let response = self.call(&requests::alter_config((BROKER_RESOURCE, &broker), operation, name, value))?;
+        let response = self.call(&requests::alter_config(of, operation, name, value))?;
         response.responses.iter().try_for_each(|it| check("refused", it.error_code, it.error_message.as_ref()))
     }
 

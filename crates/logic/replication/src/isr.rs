@@ -50,6 +50,7 @@ pub struct AssignedReplica {
     pub mode: Mode,
     /// Would the loss of the leader's rack or site take it too?
     pub fails_with_leader: bool,
+    pub is_in_other_site: bool,
     /// The broker's epoch; `None` if it is fenced or not registered, or if its log is offline.
     pub live_as: Option<BrokerEpoch>,
 }
@@ -164,8 +165,10 @@ impl Isr {
                 let may_be_new = is_reassigned && is_adding && !in_sync;
                 let known = before.iter().find(|replica| replica.broker == broker && !may_be_new).copied();
                 let mut replica = known.unwrap_or_else(|| Replica::new(broker));
-                (replica.is_adding, replica.is_removing, replica.mode) = (is_adding, is_removing, mode);
+                (replica.is_adding, replica.is_removing) = (is_adding, is_removing);
                 replica.fails_with_leader = assigned.fails_with_leader;
+                replica.is_in_other_site = assigned.is_in_other_site;
+                replica.set_mode(mode, high_watermark);
                 replica.set_member(in_sync, high_watermark, now);
                 replica.set_eligible_leader(is_eligible_leader);
                 replica.live_as = live_as;
@@ -386,10 +389,12 @@ impl Isr {
             Mode::Local | Mode::Distant => {
                 replica.flushed_end >= Some(must_have) && replica.log_start >= self.deleted_end
             }
-            // It gets only committed records, and on a long link never has the newest of them.
+            // It gets only committed records, and on a long link never has the newest of them. Age alone is no proof:
+            // a whole log may have been written just before the copy began.
             Mode::Copying => replica.flushed_end.is_some_and(|end| {
                 let is_recent = |since| now.since(since) <= limits::COPIED_LAG_MAX;
-                end >= offsets.high_watermark().0 || self.appended.lacking_since(end).is_some_and(is_recent)
+                let has_old = end >= replica.copy_end_offset.max(epoch_start_offset);
+                end >= offsets.high_watermark().0 || has_old && self.appended.lacking_since(end).is_some_and(is_recent)
             }),
             Mode::Asynchronous => false,
         };

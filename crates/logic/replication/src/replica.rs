@@ -106,7 +106,10 @@ pub(super) struct Replica {
     pub(super) is_adding: bool,
     pub(super) is_removing: bool,
     pub(super) mode: Mode,
+    /// The high watermark when its [`Mode::Copying`] began.
+    pub(super) copy_end_offset: i64,
     pub(super) fails_with_leader: bool,
+    pub(super) is_in_other_site: bool,
     pub(super) flushed_end: Option<i64>,
     /// The replica has durably deleted the records below this offset.
     pub(super) log_start: i64,
@@ -154,7 +157,9 @@ impl Replica {
             is_adding: false,
             is_removing: false,
             mode: Mode::Local,
+            copy_end_offset: 0,
             fails_with_leader: false,
+            is_in_other_site: false,
             flushed_end: None,
             log_start: 0,
             is_caught_up: false,
@@ -169,6 +174,13 @@ impl Replica {
             chase: Chase::None,
             pace: Pace::default(),
         }
+    }
+
+    pub(super) fn set_mode(&mut self, mode: Mode, high_watermark: HighWatermark) {
+        if mode == Mode::Copying && self.mode != mode {
+            self.copy_end_offset = high_watermark.0;
+        }
+        self.mode = mode;
     }
 
     pub(super) fn set_eligible_leader(&mut self, is_eligible_leader: bool) {

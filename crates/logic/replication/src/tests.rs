@@ -2,4 +2,5 @@
 
 mod cluster;
 mod model;
+mod standby;
 mod transcripts;

@@ -39,6 +39,26 @@ fn all_records_count_as_lost_while_a_partition_has_no_replica_in_the_standby_sit
 }
 
 #[test]
+fn a_first_copy_lasts_until_it_has_the_records_that_were_written_just_before_it() {
+    let site = |number| if number == 3 { "west" } else { "east" };
+    let mut cluster = Cluster::ready_with(1, &[1, 1, 1], |broker| broker.rack = Some(site(broker.number).to_owned()));
+    cluster.create_topic(1, &[1, 2], &[("replica.placement", "east:2")]);
+    let throttle = |rate| [("leader.replication.throttled.rate", rate)];
+    cluster.alter((4, ""), &throttle("1000"));
+    for _ in 0..8 {
+        assert!(cluster.produce(1, 0, &vec![0; 100_000], ALL).is_ok());
+    }
+    cluster.configure(&[("replica.placement", "east:2,west:1:async")]);
+    cluster.until("west has a replica", |it| it.partition(0).replicas.len() == 3);
+    cluster.pass(5 * SECOND);
+    assert!(cluster.log(3, 0).end_offset < 8);
+    assert_eq!(cluster.partition(0).adding.len(), 1);
+    cluster.alter((4, ""), &throttle("100000000"));
+    cluster.until("the copy is complete", |it| it.partition(0).adding.is_empty());
+    assert_eq!(cluster.log(3, 0).end_offset, 8);
+}
+
+#[test]
 fn a_site_without_its_link_gives_out_producer_ids() {
     let mut cluster = two_sites();
     cluster.pass(SECOND / 2);

@@ -180,7 +180,7 @@ fn report_split_voters(image: &Image) {
 fn report_defaults(image: &Image, broker: BrokerId) {
     let (Some(own), Some(in_force)) = (image.defaults_of(broker), image.replication_defaults()) else { return };
     let all = image.brokers().keys().filter_map(|other| image.defaults_of(*other));
-    // While a cluster grows, its brokers differ in values that nobody has set.
+    // While a cluster grows, its brokers derive different defaults from the number of voters.
     if all.clone().all(|defaults| (1..=3).any(|voters| defaults == ReplicationDefaults::of_cluster(voters))) {
         return;
     }

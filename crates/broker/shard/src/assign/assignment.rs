@@ -9,11 +9,17 @@ use replication::replica::Mode;
 
 pub(super) fn assignment(id: PartitionId, partition: &Partition, image: &Image) -> Assignment {
     let placement = image.topic(id.topic_id).and_then(|topic| image.placement(&topic.configs));
-    let mode = |broker: &BrokerId| match partition.leader {
-        _ if partition.copying.contains(broker) => Mode::Copying,
-        _ if partition.asynchronous.contains(broker) => Mode::Asynchronous,
-        Some(leader) if placement.is_some() && !image.share_site(leader, *broker) => Mode::Distant,
-        Some(_) | None => Mode::Local,
+    let is_in_other_site = |broker| partition.leader.is_some_and(|leader| !image.share_site(leader, broker));
+    let mode = |broker: &BrokerId| {
+        if partition.copying.contains(broker) {
+            Mode::Copying
+        } else if partition.asynchronous.contains(broker) {
+            Mode::Asynchronous
+        } else if placement.is_some() && is_in_other_site(*broker) {
+            Mode::Distant
+        } else {
+            Mode::Local
+        }
     };
     let replicas = partition.replicas.iter().map(|broker| AssignedReplica {
         broker: *broker,
@@ -23,6 +29,7 @@ pub(super) fn assignment(id: PartitionId, partition: &Partition, image: &Image) 
         is_removing: partition.removing.contains(broker),
         mode: mode(broker),
         fails_with_leader: partition.leader.is_some_and(|leader| image.fail_together(partition, leader, *broker)),
+        is_in_other_site: is_in_other_site(*broker),
         live_as: image
             .brokers()
             .get(broker)

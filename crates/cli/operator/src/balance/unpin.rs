@@ -2,16 +2,12 @@
 
 use std::fmt;
 
-use kafka_client::{check, requests};
 use metadata::controller::balancer::PINNED;
 use serde::Serialize;
 
 use crate::survey::TOPIC_RESOURCE;
 use crate::table::printable;
 use crate::{Common, Outcome, Verdict};
-
-/// The operation of IncrementalAlterConfigs.
-const DELETE: i8 = 1;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -27,8 +23,7 @@ struct Unpinned<'a> {
 }
 
 pub(crate) fn run(Args { topic, common }: &Args) -> Outcome {
-    let response = common.client().call(&requests::alter_config((TOPIC_RESOURCE, topic), DELETE, PINNED, None))?;
-    response.responses.iter().try_for_each(|it| check("refused", it.error_code, it.error_message.as_ref()))?;
+    common.client().set_config((TOPIC_RESOURCE, topic), PINNED, None)?;
     common.print(&Unpinned { topic });
     Ok(Verdict::Fine)
 }

@@ -4,6 +4,7 @@
 //! unclean election only if all replicas that may lead it are in the lost site.
 //! *Not here*: which replica leads. The controller elects the one with the longest log.
 
+mod loss;
 mod offsets;
 mod writes;
 
@@ -85,16 +86,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
             ids(&down)
         )));
     }
-    let is_there = |broker: &&i32| before.site(**broker) == Some(to);
-    let describe = |it: &&Partition| match it.replicas.iter().find(is_there) {
-        Some(_) => format!("{} would stay without a leader", it.name()),
-        None => format!("{} would stay without a leader: {to} has none of its records", it.name()),
-    };
-    let mut preview = Vec::from_iter(stranded.iter().map(describe));
-    let is_first_copy = |it: &Partition| it.replicas.iter().filter(is_there).all(|broker| it.adding.contains(broker));
-    let unfinished = orphans.iter().filter(|it| is_first_copy(it));
-    preview
-        .extend(unfinished.map(|it| format!("{} may lose most of its records: {to} was still copying it", it.name())));
+    let mut preview = loss::describe(&before, to, &orphans, &stranded);
     preview.extend(writes.advice());
     preview.push(format!("No client may be able to reach {from}."));
     let taken = count(orphans.len(), "partition");

@@ -5,7 +5,6 @@
 //! *Why* a config: the goal then survives controllers, and Kafka's tools can set and remove it.
 //! *Not here*: moving the replicas (`balancer`), removing the empty broker.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use model::{BrokerId, ReplicationDefaults, level};
@@ -70,17 +69,13 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
         let factor = factor.filter(|factor| usize::from(factor.unsigned_abs()) > brokers_left);
         obstacles.extend(factor.map(|factor| format!("{name} is {factor}, so that topics could not be created")));
     }
-    let racks_left = Cell::new(0);
     let loses_rack = |_: &Topic, it: &Partition| {
         let (brokers, racks) = left.near(it);
         let used = || BTreeSet::from_iter(it.target().iter().filter_map(|id| domains.location(*id).rack)).len();
-        let loses = (racks + 1..=brokers).contains(&it.target().len()) && used() > racks;
-        racks_left.set(if loses { racks } else { racks_left.get() });
-        loses
+        (racks + 1..=brokers).contains(&it.target().len()) && used() > racks
     };
     if let Some(topics) = topics_with(image, broker, loses_rack) {
-        let racks_left = racks_left.get();
-        obstacles.push(format!("the replicas of {topics} are in more racks than the {racks_left} that would be left"));
+        obstacles.push(format!("the replicas of {topics} are in more racks than would be left"));
     }
     let voters: Vec<BrokerId> = image.voters().values().map(|voter| voter.node_id).filter(stays).collect();
     let live = voters.iter().filter(|voter| image.lives(**voter)).count();

@@ -251,7 +251,7 @@ fn a_drain_that_cannot_work_is_refused_with_its_reasons() {
     rig.create(&["orders"], 4, 3);
     let refusal = |rig: &mut Rig, broker| rig.set(broker, DRAINING, "true").unwrap_err();
     assert!(refusal(&mut rig, None).contains("single broker"));
-    assert!(refusal(&mut rig, Some(4)).contains("the replicas of orders are in more racks than the 2"));
+    assert!(refusal(&mut rig, Some(4)).contains("the replicas of orders are in more racks than would be left"));
     rig.kill(2);
     assert!(refusal(&mut rig, Some(1)).contains("only 1 of the 2 other voter(s) are live"));
     rig.set(Some(2), DRAINING, "true").unwrap();

@@ -67,7 +67,7 @@ impl ReplicaStatus<'_> {
     /// known. While the placement's other sites have no replica yet, those are all records.
     #[inline]
     pub fn failover_loss(&self, offsets: &ReplicaOffsets) -> (i64, Option<Monotonic>) {
-        let elsewhere = self.0.others.iter().filter(|it| it.mode != Mode::Local && !it.fails_with_leader);
+        let elsewhere = self.0.others.iter().filter(|it| it.mode != Mode::Local && it.is_in_other_site);
         let best = elsewhere.max_by_key(|replica| replica.flushed_end);
         if best.is_none() && !self.0.wants_standby {
             return (0, None);

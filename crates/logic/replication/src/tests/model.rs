@@ -98,6 +98,7 @@ impl Model {
                 is_eligible_leader: false,
                 is_adding: false,
                 fails_with_leader: false,
+                is_in_other_site: false,
                 is_removing: false,
                 live_as,
             }

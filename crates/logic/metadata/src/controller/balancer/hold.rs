@@ -1,8 +1,7 @@
 //! Keeps the balancer from undoing an operator's work. After a move by hand it only advises, until a new broker registers
 //! or the operator sets its mode again. A topic that was created with explicit replicas is *pinned* instead.
 //!
-//! *Why* a move holds the whole cluster: an operator who moves partitions off a broker does not want the balancer to fill
-//! that broker with others.
+//! *Why* a move holds the whole cluster: otherwise the balancer would refill a broker that the operator has just emptied.
 //! *Why* a pin holds one topic, and outlasts new brokers: monitors place their own topic, and restore it at each round.
 
 use model::{Id, level};

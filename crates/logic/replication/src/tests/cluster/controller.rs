@@ -38,6 +38,7 @@ impl Controller {
             is_eligible_leader: false,
             is_adding: false,
             fails_with_leader: false,
+            is_in_other_site: false,
             is_removing: false,
             live_as: (!self.fenced[b]).then_some(self.incarnations[b]),
         });

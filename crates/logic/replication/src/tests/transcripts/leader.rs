@@ -169,6 +169,7 @@ impl Stage {
             is_eligible_leader: self.elr.contains(broker),
             is_adding: self.adding.contains(broker),
             fails_with_leader: false,
+            is_in_other_site: false,
             is_removing: self.removing.contains(broker),
             live_as: self.live[broker],
         };
