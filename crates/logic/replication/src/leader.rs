@@ -145,6 +145,16 @@ impl Leader {
         self.serves() && self.offsets.high_watermark().0 >= self.epoch_start_offset
     }
 
+    /// How many acknowledged records a failover to another site would lose, and when the oldest was appended. The high
+    /// watermark may be below such records: after a crash, and while the ISR is too small but acks=1 goes on.
+    #[inline]
+    pub fn failover_loss(&self) -> (i64, Option<Monotonic>) {
+        let status = self.isr.status();
+        let committed_end = self.offsets.high_watermark().0.max(self.epoch_start_offset);
+        let end = if status.is_under_min() { self.offsets.log_end().0 } else { committed_end };
+        status.lacking_elsewhere(end, &self.offsets)
+    }
+
     /// Whether the high watermark stays valid if this broker leads the partition again, with these epochs. That
     /// requires that no other broker has led in between. This broker may have missed metadata updates, so the leader
     /// epoch or the partition epoch must be exactly one higher than now.

@@ -59,6 +59,16 @@ fn a_first_copy_lasts_until_it_has_the_records_that_were_written_just_before_it(
 }
 
 #[test]
+fn records_above_a_high_watermark_that_stands_still_count_as_lost() {
+    let mut cluster = two_sites();
+    cluster.crash(2, Crash::Kill);
+    cluster.until("the ISR is too small", |it| it.isr(0) == [1]);
+    assert_eq!(cluster.produce(1, 0, b"east", 1), Ok(0));
+    cluster.pass(SECOND);
+    assert_eq!(cluster.partition_metrics(1, 0).map(|it| it.leader.failover_loss.get()), Some(1));
+}
+
+#[test]
 fn a_site_without_its_link_gives_out_producer_ids() {
     let mut cluster = two_sites();
     cluster.pass(SECOND / 2);

@@ -43,7 +43,7 @@ impl LocalReplica {
             let lag_entries = log_end - other.flushed_end.unwrap_or(offsets.log_start().0);
             replicas.set_follower(slot, other.broker, lag_entries, other.lacking_since);
         }
-        let (lacking, since) = status.failover_loss(offsets);
+        let (lacking, since) = leader.failover_loss();
         replicas.set_failover_loss(lacking, since);
     }
 }

@@ -92,9 +92,9 @@ struct Left<'a> {
     domains: &'a Domains,
     /// The numbers of brokers and of racks. A broker without a rack may stand in a further one.
     by_site: Vec<(usize, usize)>,
-    /// The sites to which any replica of a topic without a placement may go: all if the drained broker is the last of its
-    /// site, and else the homes if it is in one.
-    open: Vec<bool>,
+    /// The site of the drained broker.
+    site: usize,
+    homes: Vec<bool>,
 }
 
 impl<'a> Left<'a> {
@@ -105,15 +105,16 @@ impl<'a> Left<'a> {
             (there.count(), racks.len())
         };
         let by_site = Vec::from_iter((0..domains.site_count()).map(of_site));
-        let (site, homes) = (domains.location(drained).site, domains.named_homes(image));
-        let gives_up_site = by_site.get(site).is_none_or(|(brokers, _)| *brokers == 0);
-        let open = homes.iter().map(|is_home| gives_up_site || *is_home && homes[site]).collect();
-        Left { domains, by_site, open }
+        Left { domains, by_site, site: domains.location(drained).site, homes: domains.named_homes(image) }
     }
 
-    /// The numbers of brokers and of racks in the sites that the partition's replicas may go to.
+    /// The numbers of brokers and of racks in the sites that the partition's replicas may go to: those that it is in,
+    /// the homes if it spans sites already, and all if the drained broker is the last of its site.
     fn near(&self, partition: &Partition) -> (usize, usize) {
-        let is_near = |site| self.open[site] || self.domains.count(Domain::Site(site), partition.target()) > 0;
+        let replicas_in = |site| self.domains.count(Domain::Site(site), partition.target());
+        let gives_up_site = self.by_site.get(self.site).is_none_or(|(brokers, _)| *brokers == 0);
+        let may_cross = || self.homes[self.site] && replicas_in(self.site) < partition.target().len();
+        let is_near = |site| gives_up_site || replicas_in(site) > 0 || self.homes[site] && may_cross();
         let near = self.by_site.iter().enumerate().filter(|(site, _)| is_near(*site));
         near.fold((0, 0), |sum, (_, (brokers, racks))| (sum.0 + brokers, sum.1 + racks))
     }

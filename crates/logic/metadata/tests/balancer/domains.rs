@@ -1,6 +1,7 @@
 //! Racks and sites: where replicas go, and what the loss of one would stop.
 
 use metadata::change::{Action, Change, SetSeats};
+use metadata::controller::balancer::MODE;
 use metadata::image::{DRAINING, PLACEMENT};
 use metadata::survival::{Loss, weaknesses};
 use model::BrokerId;
@@ -42,6 +43,19 @@ fn neither_a_drain_nor_a_rebuild_takes_a_topic_to_another_site() {
     rig.start(7, "east/c");
     rig.settle();
     assert_eq!(rig.replicas(""), [30, 30, 0, 0, 0, 0, 30]);
+}
+
+#[test]
+fn votes_in_another_site_let_neither_a_drain_nor_a_rebuild_take_a_topic_there() {
+    let mut rig = Rig::new(&["east/a", "west/a", "third/a", "east/b", "east/c", "west/b"]);
+    rig.create(&["orders"], 1, 3);
+    rig.reassign("orders", 0, &[1, 4, 5]).unwrap();
+    rig.run(30);
+    rig.set(None, MODE, "on").unwrap();
+    assert!(rig.set(Some(5), DRAINING, "true").unwrap_err().contains("would have to go to another site"));
+    rig.kill(5);
+    rig.run(2 * ABSENCE.as_secs());
+    assert_eq!((rig.replicas(""), rig.describe().stuck_count), (vec![1, 0, 0, 1, 1, 0], 1));
 }
 
 #[test]

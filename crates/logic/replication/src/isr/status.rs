@@ -63,10 +63,10 @@ impl ReplicaStatus<'_> {
         })
     }
 
-    /// The number of committed records that no replica in another site has, and the append time of the oldest, if it is
+    /// The number of records below `end` that no replica in another site has, and the append time of the oldest, if it is
     /// known. While the placement's other sites have no replica yet, those are all records.
     #[inline]
-    pub fn failover_loss(&self, offsets: &ReplicaOffsets) -> (i64, Option<Monotonic>) {
+    pub(crate) fn lacking_elsewhere(&self, end: i64, offsets: &ReplicaOffsets) -> (i64, Option<Monotonic>) {
         let elsewhere = self.0.others.iter().filter(|it| it.mode != Mode::Local && it.is_in_other_site);
         let best = elsewhere.max_by_key(|replica| replica.flushed_end);
         if best.is_none() && !self.0.wants_standby {
@@ -74,7 +74,7 @@ impl ReplicaStatus<'_> {
         }
         let progress = best.map(|replica| self.0.progress(replica, offsets.log_end().0));
         let kept_end = progress.and_then(|it| it.flushed_end).unwrap_or(0).max(offsets.log_start().0);
-        ((offsets.high_watermark().0 - kept_end).max(0), progress.and_then(|it| it.lacking_since))
+        ((end - kept_end).max(0), progress.and_then(|it| it.lacking_since))
     }
 
     /// Whether the high watermark waits for this follower.

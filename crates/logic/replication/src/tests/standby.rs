@@ -36,7 +36,9 @@ fn loss(is_in_other_site: bool) -> i64 {
     let session = ReplicationSession { broker_epoch: BrokerEpoch(1), number: 1 };
     isr.on_session(follower.broker, (session, PartitionEpoch(0)), true);
     assert!(isr.on_flushed(follower.broker, session, FlushedEndOffset(7)));
-    isr.status().failover_loss(&ReplicaOffsets::new(start, HighWatermark(10), FlushedEndOffset(10), LogEndOffset(10))).0
+    isr.status()
+        .lacking_elsewhere(10, &ReplicaOffsets::new(start, HighWatermark(10), FlushedEndOffset(10), LogEndOffset(10)))
+        .0
 }
 
 #[test]

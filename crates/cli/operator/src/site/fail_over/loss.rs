@@ -6,6 +6,7 @@
 use units::count;
 
 use crate::survey::{Partition, Survey};
+use crate::table::ids;
 
 /// The site `to` would take over the `orphans`. The `stranded` partitions would stay without a leader.
 pub(super) fn describe(survey: &Survey, to: &str, orphans: &[&Partition], stranded: &[&Partition]) -> Vec<String> {
@@ -16,8 +17,14 @@ pub(super) fn describe(survey: &Survey, to: &str, orphans: &[&Partition], strand
         let why = if survivors(it).is_empty() { format!(": {to} has none of its records") } else { String::new() };
         lines.push(format!("{} would stay without a leader{why}", it.name()));
     }
-    for it in orphans.iter().filter(|it| survivors(it).iter().all(|broker| it.adding.contains(broker))) {
-        lines.push(format!("{} may lose most of its records: {to} was still copying it", it.name()));
+    for it in orphans {
+        let (down, live): (Vec<i32>, Vec<i32>) = survivors(it).iter().partition(|broker| it.offline.contains(broker));
+        if live.iter().all(|broker| it.adding.contains(broker)) {
+            lines.push(format!("{} may lose most of its records: {to} was still copying it", it.name()));
+        }
+        if !down.is_empty() {
+            lines.push(format!("{} also loses the records that only broker(s) {} have", it.name(), ids(&down)));
+        }
     }
     if !orphans.is_empty() {
         lines.push(format!(
@@ -54,5 +61,9 @@ mod tests {
         assert_eq!(copying, "copying-0 may lose most of its records: west was still copying it");
         assert!(all.starts_with("west had no in-sync replica of 2 partitions, and cannot know"), "{all}");
         assert!(describe(&survey, "west", &[], &[]).is_empty());
+
+        let forced = Partition { offline: vec![1, 2], ..partition("forced", &[1, 2, 3], &[3]) };
+        let lines = describe(&survey, "west", &[&forced], &[]);
+        assert!(lines[0].ends_with("west was still copying it") && lines[1].ends_with("only broker(s) 2 have"));
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn brokers(layout: &mut Layout, state: BrokerState, goal: Goal) -> Ve
     // Producers must not begin to wait for another site, unless the operator gives this one up.
     let keeps_sites = |layout: &Layout, part: &Part, from: usize, to| {
         let is_used = || gives_up_site[from] || part.replicas.iter().any(|other| layout.share_site(*other, to));
-        layout.share_site(from, to) || !part.is_placed && (layout.are_at_home(from, to) || is_used())
+        layout.keeps_sites(part, from, to) || !part.is_placed && is_used()
     };
     let must_leave = |layout: &Layout, _: &Part, from: usize| layout.nodes[from].state == state;
     let suits = |layout: &Layout, part: &Part, from, to| {

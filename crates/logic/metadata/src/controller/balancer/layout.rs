@@ -151,14 +151,14 @@ impl Layout {
         self.nodes[one].location.site == self.nodes[other].location.site
     }
 
-    /// Whether the sites let an optional move take a replica, or the leadership, from one broker to another. A partition in
+    /// Whether the sites let a move take a replica, or the leadership, from one broker to another. A partition in
     /// one site stays there: a new vote makes another site a home, if only for the seconds of a switch.
     pub(super) fn keeps_sites(&self, part: &Part, from: usize, to: usize) -> bool {
         let spans_sites = || self.crosses_any_site || part.replicas.iter().any(|other| !self.share_site(from, *other));
         self.share_site(from, to) || !part.is_placed && self.are_at_home(from, to) && spans_sites()
     }
 
-    pub(super) fn are_at_home(&self, one: usize, other: usize) -> bool {
+    fn are_at_home(&self, one: usize, other: usize) -> bool {
         self.nodes[one].is_home && self.nodes[other].is_home
     }
 
