@@ -7,15 +7,17 @@ mod tokens;
 use std::fs;
 use std::process::Command;
 
+use harness::requests;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use self::kdc::{HOST, Kdc};
 use super::rig::{ACLS, Listener, SASL, Secured};
-use crate::support::access::{Kind, Operation, allow};
+use crate::support::access::{Kind, LOGIN_FAILED, Operation, allow};
 use crate::support::broker::cli;
 use crate::support::clients::{Output, kafka_tool, program, run, succeed_with_input};
 use crate::support::cluster::LIMIT;
 use crate::support::eventually;
+use crate::support::wire::Wire;
 
 fn secured(kdc: &Kdc, listeners: &[Listener]) -> Secured {
     let mut broker = Secured::new(listeners).with(&ACLS).with(&["audit.log.file={files}/audit.log"]);
@@ -46,7 +48,8 @@ fn java_kcat_and_chronik_log_in_under_acls_through_a_new_key_and_without_the_kdc
 
     kdc.kinit("alice");
     assert!(chronik(&kdc, &broker, "", "topic list").stdout.contains("orders"));
-    assert!(!chronik(&kdc, &broker, "", "topic create other").status.success());
+    let denial = chronik(&kdc, &broker, "", "topic create other").stderr;
+    assert!(denial.contains("lacks an ACL") && denial.contains("alice@CHRONIK.TEST"), "{denial}");
     let mut kcat = kdc.prepare(program("kcat"));
     kcat.args(["-P", "-t", "orders", "-b", &broker.address("TLS"), "-Xsecurity.protocol=SASL_SSL"]);
     kcat.arg(format!("-Xssl.ca.location={}", broker.files.path("ca.pem").display()));
@@ -136,4 +139,43 @@ fn a_locked_keytab_is_named_and_holds_up_no_other_mechanism() {
     eventually(LIMIT, "Kerberos works again", || {
         chronik(&kdc, &broker, "", "topic list").status.success().then_some(())
     });
+}
+
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn an_outdated_keytab_is_tried_only_once_however_many_addresses_there_are() {
+    let kdc = Kdc::start();
+    let broker = secured(&kdc, SASL).started();
+    kdc.require_preauthentication("alice");
+    kdc.change_key("alice", "newer");
+    let addresses = [&*broker.bootstrap(); 3].join(",");
+    let refusal = chronik(&kdc, &broker, "sasl.kerberos.keytab=alice.keytab", &format!("topic list -b {addresses}"));
+    assert!(refusal.stderr.contains("keytab is outdated"), "{}", refusal.stderr);
+    // The library itself may ask a second time, at the primary KDC.
+    assert!((1..=2).contains(&kdc.failed_logins("alice")));
+}
+
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn a_client_may_wait_longer_for_its_kdc_than_for_other_logins() {
+    let kdc = Kdc::start();
+    let broker = secured(&kdc, &[SASL[0], ("TLS", "SSL")]).started();
+    let mut waiting = broker.connect().began("GSSAPI", 1);
+    assert!(Wire::connect(&broker.address("TLS")).is_closed(), "the usual time for a login is over");
+    assert_eq!(waiting.ask(&requests::sasl_authenticate(b"no ticket".to_vec()), 2).error_code, LOGIN_FAILED);
+}
+
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn the_check_finds_a_key_in_the_realm_that_the_settings_give_the_host() {
+    let kdc = Kdc::start();
+    kdc.add("kafka/localhost");
+    let mut broker = secured(&kdc, SASL).with(&["advertised.listeners=CLIENTS://localhost:9092"]);
+    let elsewhere = kdc.files.read("krb5.conf").replace("default_realm = CHRONIK.TEST", "default_realm = USERS.TEST");
+    broker.options.command = vec!["check".into(), "--no-disk-test".into()];
+    for (mapping, is_missed) in [("", true), ("[domain_realm]\nlocalhost = CHRONIK.TEST\n", false)] {
+        kdc.files.write("krb5.conf", &format!("{elsewhere}{mapping}"));
+        let report = run(&mut broker.next_command(), b"", LIMIT).stdout;
+        assert_eq!(report.contains("has no key for"), is_missed, "{report}");
+    }
 }

@@ -1,18 +1,18 @@
 //! Checks clients' tickets against a keytab.
 //!
 //! *Invariants*: no login asks the KDC or DNS. The library reads the keytab for each login, so a new key needs no restart.
-//! Its replay cache refuses a token that was used before.
+//! Its replay cache refuses a token that was used before. As in Kafka, that cache is in memory, so a login needs no disk.
 
-use std::os::unix::fs::MetadataExt;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::{env, fs};
 
 use auth::misplaced::shown;
 use auth::principal::kerberos::NameRules;
 use auth::sasl::gssapi::{AcceptedTicket, TicketRefusal, TicketVerifier};
 use auth::settings::Kerberos;
-use rustix::fs::{Access, access};
-use rustix::process::geteuid;
+use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::Error;
 use crate::gss::{Context, Credential, CredentialUsage, Defaults, Name};
@@ -71,19 +71,10 @@ impl Acceptor {
             warnings
                 .push(format!("the keytab {keytab} has no key for {service}/{host}; add one for this advertised host"));
         }
-        let folder = ["KRB5RCACHEDIR", "TMPDIR"].into_iter().find_map(|name| env::var(name).ok());
-        let folder = folder.as_deref().unwrap_or("/var/tmp");
-        // This file is the Kerberos library's replay cache. The library refuses to use it if another user owns it.
-        let file = Path::new(folder).join(format!("krb5_{}.rcache2", geteuid().as_raw()));
-        let obstacle = match fs::symlink_metadata(&file) {
-            Ok(metadata) if metadata.uid() != geteuid().as_raw() => Some(format!("another user owns {}", shown(&file))),
-            _ => access(folder, Access::WRITE_OK).err().map(|error| error.to_string()),
-        };
-        if let Some(obstacle) = obstacle
-            && env::var("KRB5RCACHETYPE").as_deref() != Ok("none")
-        {
+        if let Err(error) = replay_cache() {
             warnings.push(format!(
-                "Kerberos cannot write its replay cache in {folder}: {obstacle}; set KRB5RCACHEDIR to a writable folder"
+                "Kerberos keeps its replay cache in /var/tmp, and logins fail if that is full: {error}; allow the \
+                 system call memfd_create, and mount /proc"
             ));
         }
         warnings
@@ -126,8 +117,21 @@ impl TicketVerifier for Acceptor {
 }
 
 fn acquire_service_credential(keytab: &Path, name: &Name) -> Result<Credential, Error> {
-    let store = [(c"keytab", format!("FILE:{}", keytab.display()))];
+    let mut store = vec![(c"keytab", format!("FILE:{}", keytab.display()))];
+    store.extend(replay_cache().ok().flatten().map(|path| (c"rcache", format!("file2:{path}"))));
     Credential::acquire(Some(name), CredentialUsage::Accept, &store)
+}
+
+/// The path of a file in memory, because the library can keep its replay cache only in a file. All listeners share it, so
+/// that a token for one cannot be used again at another. `None`: the operator has chosen the cache.
+fn replay_cache() -> std::io::Result<Option<String>> {
+    static FILE: OnceLock<rustix::io::Result<OwnedFd>> = OnceLock::new();
+    if ["KRB5RCACHEDIR", "KRB5RCACHENAME", "KRB5RCACHETYPE"].into_iter().any(|name| env::var_os(name).is_some()) {
+        return Ok(None);
+    }
+    let file = FILE.get_or_init(|| memfd_create("kerberos-replay-cache", MemfdFlags::CLOEXEC));
+    let path = format!("/proc/self/fd/{}", file.as_ref().map_err(|error| *error)?.as_raw_fd());
+    fs::metadata(&path).map(|_| Some(path))
 }
 
 /// Checks that `keytab` is a regular file that this user can read. The Kerberos library would only report that it finds

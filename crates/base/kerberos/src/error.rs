@@ -10,12 +10,15 @@ const TEXT_CHARACTERS_MAX: usize = 400;
 /// the error's number; its own errors have higher numbers. The constants below are relative to this base.
 const ERROR_CODE_BASE: u32 = 0x96c7_3a00;
 pub(crate) const SERVICE_UNKNOWN: u32 = 7;
+pub(crate) const CLIENT_REVOKED: u32 = 18;
+pub(crate) const PREAUTHENTICATION_FAILED: u32 = 24;
 const BAD_INTEGRITY: u32 = 31;
 pub(crate) const TICKET_EXPIRED: u32 = 32;
 const TICKET_NOT_YET_VALID: u32 = 33;
 const REPLAYED_TOKEN: u32 = 34;
 const TICKET_FOR_OTHER_SERVICE: u32 = 35;
 const CLOCK_SKEW: u32 = 37;
+const UNKNOWN_PATH_OF_REALMS: u32 = 43;
 const BAD_KEY_VERSION: u32 = 44;
 /// This error also occurs while the keytab is being rewritten.
 const KEY_NOT_IN_KEYTAB: u32 = 45;
@@ -24,7 +27,7 @@ pub(crate) const KDC_UNREACHABLE: u32 = 156;
 pub(crate) const NO_TICKET_CACHE: u32 = 195;
 
 /// A failure of Kerberos. Its text is short and has no control characters, so it is safe to log.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Error {
     text: String,
     /// The GSSAPI minor status, which is a Kerberos error code or an errno. It is 0 if the error has none.
@@ -85,6 +88,10 @@ impl Error {
             TICKET_EXPIRED | NO_TICKET_CACHE | PRINCIPAL_NOT_IN_CACHE => {
                 "the client needs a new ticket, from `kinit` or a keytab"
             }
+            PREAUTHENTICATION_FAILED => "the client's keytab is outdated: compare `klist -k` with `kvno`",
+            UNKNOWN_PATH_OF_REALMS => {
+                "the ticket has passed a third realm: list it under [capaths] in the broker's krb5.conf"
+            }
             KDC_UNREACHABLE => "check the KDC and krb5.conf",
             TICKET_NOT_YET_VALID | CLOCK_SKEW => "synchronise the clocks of the client, the broker and the KDC",
             KEY_NOT_IN_KEYTAB => "the keytab is damaged or lacks this key: see `klist -k` and `chronik-server check`",
@@ -106,6 +113,12 @@ impl std::error::Error for Error {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_ticket_that_has_passed_a_third_realm_gets_the_remedy() {
+        let error = Error::of_library("Illegal cross-realm ticket", 0x96c7_3a2b);
+        assert!(error.to_string().contains("[capaths]") && !error.is_transient());
+    }
 
     #[test]
     fn a_made_up_name_neither_forges_nor_floods_a_log_line() {

@@ -60,27 +60,49 @@ pub(crate) struct Defaults {
     pub(crate) keytab: String,
 }
 
+/// Runs `work` with a context of the Kerberos library, which has read `krb5.conf`.
+fn with_settings<T>(work: impl FnOnce(&Library, Handle) -> T) -> Result<T, Error> {
+    let library = Library::get()?;
+    let mut context = null_mut();
+    // SAFETY: the call writes only to its output.
+    if unsafe { (library.krb5_init_context)(&raw mut context) } != 0 {
+        return Err(Error::new("the Kerberos library cannot read its settings; correct krb5.conf"));
+    }
+    let outcome = work(library, context);
+    // SAFETY: the library has created the context, and `work` keeps nothing of it.
+    unsafe { (library.krb5_free_context)(context) };
+    Ok(outcome)
+}
+
 impl Defaults {
     pub(crate) fn read() -> Result<Defaults, Error> {
-        let library = Library::get()?;
-        let mut context = null_mut();
         let mut realm = null_mut();
         let mut keytab = [0; 4096];
-        // SAFETY: the strings in `realm` and `keytab` end with a zero byte, and are copied before `realm` and `context`
-        // are freed.
-        unsafe {
-            if (library.krb5_init_context)(&raw mut context) != 0 {
-                return Err(Error::new("the Kerberos library cannot read its settings; correct krb5.conf"));
-            }
+        // SAFETY: the strings in `realm` and `keytab` end with a zero byte, and are copied before `realm` is freed.
+        with_settings(|library, context| unsafe {
             let has_realm = (library.krb5_get_default_realm)(context, &raw mut realm) == 0;
             (library.krb5_kt_default_name)(context, keytab.as_mut_ptr(), keytab.len() as c_int - 1);
             let text = |start| CStr::from_ptr(start).to_string_lossy().into_owned();
             let defaults = Defaults { keytab: text(keytab.as_ptr()), realm: has_realm.then(|| text(realm)) };
             (library.krb5_free_default_realm)(context, realm);
-            (library.krb5_free_context)(context);
-            Ok(defaults)
-        }
+            defaults
+        })
     }
+}
+
+/// The realm that `[domain_realm]` gives a host. It is empty if there is none, and the KDC then finds the realm.
+fn realm_of_host(host: &str) -> Result<String, Error> {
+    let host = CString::new(host).map_err(|_| Error::new("a host name has a zero byte"))?;
+    let mut realms = null_mut();
+    // SAFETY: on success, `realms` is a list of strings that ends with null. The first is copied before the list is freed.
+    with_settings(|library, context| unsafe {
+        if (library.krb5_get_host_realm)(context, host.as_ptr(), &raw mut realms) != 0 {
+            return String::new();
+        }
+        let first = (!(*realms).is_null()).then(|| CStr::from_ptr(*realms).to_string_lossy().into_owned());
+        (library.krb5_free_host_realm)(context, realms);
+        first.unwrap_or_default()
+    })
 }
 
 pub(crate) struct Name(Handle);
@@ -90,9 +112,10 @@ impl Name {
         Name::import(text, PRINCIPAL_NAME_OID)
     }
 
-    /// The principal `SERVICE/HOST`, without any lookup of the host in DNS. The library finds the realm.
+    /// The principal `SERVICE/HOST`, in the realm of the host as it is written, and not of its canonical name in DNS.
     pub(crate) fn of_exact_host(service: &str, host: &str) -> Result<Name, Error> {
-        Name::of_principal(&format!("{service}/{}@", host.to_lowercase()))
+        let host = host.to_lowercase();
+        Name::of_principal(&format!("{service}/{host}@{}", realm_of_host(&host)?))
     }
 
     /// Imports a host-based service name, `SERVICE@HOST`. The library may replace the host with its canonical name in
@@ -173,6 +196,15 @@ impl Credential {
             )
         })?;
         Ok(credential)
+    }
+
+    pub(crate) fn owner(&self) -> Result<Name, Error> {
+        let mut name = Name(null_mut());
+        // SAFETY: each GSSAPI handle is null or was created by the library, which keeps no pointer to an argument.
+        call(STATUS_COMPLETE, |library, minor| unsafe {
+            (library.gss_inquire_cred)(minor, self.0, &raw mut name.0, UNUSED, UNUSED, UNUSED)
+        })?;
+        Ok(name)
     }
 }
 

@@ -3,15 +3,19 @@
 //! *Invariants*: a login succeeds only after the broker has proved that it has the service's key. Tickets from a keytab
 //! stay in this process, and never replace those in the user's cache.
 
+use std::fs;
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
+use std::time::SystemTime;
 
 use auth::misplaced::shown;
 use auth::sasl::gssapi::NO_SECURITY_LAYER;
 
 use crate::Error;
 use crate::acceptor::check_readable;
-use crate::error::{KDC_UNREACHABLE, NO_TICKET_CACHE, SERVICE_UNKNOWN, TICKET_EXPIRED};
+use crate::error::{
+    CLIENT_REVOKED, KDC_UNREACHABLE, NO_TICKET_CACHE, PREAUTHENTICATION_FAILED, SERVICE_UNKNOWN, TICKET_EXPIRED,
+};
 use crate::gss::{Context, Credential, CredentialUsage, Name};
 
 /// The settings of a Kerberos client: who logs in, and at which service.
@@ -25,23 +29,49 @@ pub struct Initiator {
     pub ticket_cache: Option<PathBuf>,
 }
 
+/// A key that the KDC has refused. It is not tried again until its keytab changes, because each failure counts towards
+/// locking the account.
+struct Refusal {
+    initiator: Initiator,
+    keytab_changed: Option<SystemTime>,
+    error: Error,
+}
+
 impl Initiator {
     /// Begins a login at the broker `host`, and returns it with the first message to send. With a keytab, the library
     /// gets new tickets when the old ones expire.
     pub fn begin(&self, host: &str) -> Result<(Login, Vec<u8>), Error> {
-        /// Makes logins begin one at a time. Otherwise each of many new connections would ask the KDC for a ticket, and
-        /// would reset the shared ticket cache while the other connections use it.
-        static LOGIN_START_LOCK: Mutex<()> = Mutex::new(());
-        let _alone = LOGIN_START_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+        /// The lock makes logins begin one at a time. Otherwise each of many new connections would ask the KDC for a ticket,
+        /// and would reset the shared ticket cache while the other connections use it.
+        static REFUSALS: Mutex<Vec<Refusal>> = Mutex::new(Vec::new());
+        let mut refusals = REFUSALS.lock().unwrap_or_else(PoisonError::into_inner);
+        let keytab_changed = self.keytab.as_ref().and_then(|keytab| fs::metadata(keytab).ok()?.modified().ok());
+        refusals.retain(|it| it.initiator != *self || it.keytab_changed == keytab_changed);
+        if let Some(refusal) = refusals.iter().find(|it| it.initiator == *self) {
+            return Err(refusal.error.clone());
+        }
         let service = &self.service;
         // Try the host as it is written, as the Java client does, and then its canonical name, as librdkafka does.
-        let begun = match self.begin_with_service(Name::of_exact_host(service, host)?) {
-            Err(error) if error.kerberos_code() != Some(KDC_UNREACHABLE) => {
-                self.begin_with_service(Name::of_service(&format!("{service}@{host}"))?).map_err(|_| error)
-            }
-            begun => begun,
+        let error = match self.begin_with_service(Name::of_exact_host(service, host)?) {
+            Ok(begun) => return Ok(begun),
+            Err(error) => error,
         };
-        begun.map_err(|error| self.clarify_error(error, host))
+        match error.kerberos_code() {
+            Some(PREAUTHENTICATION_FAILED) => {
+                refusals.push(Refusal { initiator: self.clone(), keytab_changed, error: error.clone() });
+                Err(error)
+            }
+            Some(KDC_UNREACHABLE | CLIENT_REVOKED) => Err(error),
+            _ => {
+                let canonical = Name::of_service(&format!("{service}@{host}"))?;
+                self.begin_with_service(canonical).map_err(|_| self.clarify_error(error, host))
+            }
+        }
+    }
+
+    /// The principal as which this client logs in.
+    pub fn owner(&self) -> Result<String, Error> {
+        self.acquire_credential()?.owner()?.to_text()
     }
 
     /// Rewrites the library's misleading errors. If the library fails to get a ticket with a keytab, its error blames

@@ -106,6 +106,7 @@ functions! {
         MinorStatusOut, Handle, *mut Handle, Handle, &U32LengthArray, u32, u32, Unused, &Buffer, Unused,
         *mut OutputBuffer, Unused, Unused
     ) -> u32;
+    gss_inquire_cred(MinorStatusOut, Handle, *mut Handle, Unused, Unused, Unused) -> u32;
     gss_release_buffer(MinorStatusOut, *mut OutputBuffer) -> u32;
     gss_release_cred(MinorStatusOut, *mut Handle) -> u32;
     gss_release_name(MinorStatusOut, *mut Handle) -> u32;
@@ -113,7 +114,9 @@ functions! {
     gss_wrap(MinorStatusOut, Handle, c_int, u32, &Buffer, Unused, *mut OutputBuffer) -> u32;
     krb5_free_context(Handle);
     krb5_free_default_realm(Handle, *mut c_char);
+    krb5_free_host_realm(Handle, *mut *mut c_char) -> i32;
     krb5_get_default_realm(Handle, *mut *mut c_char) -> i32;
+    krb5_get_host_realm(Handle, *const c_char, *mut *mut *mut c_char) -> i32;
     krb5_init_context(*mut Handle) -> i32;
     krb5_kt_default_name(Handle, *mut c_char, c_int) -> i32;
 }

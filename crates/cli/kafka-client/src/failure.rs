@@ -22,6 +22,11 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Whether an ACL is the cause.
+    pub fn is_denial(&self) -> bool {
+        matches!(self, Failure::Final(text) if text.contains("this user lacks an ACL"))
+    }
+
     /// The same kind of failure in other words.
     pub fn reworded(self, change: impl FnOnce(String) -> String) -> Failure {
         match self {

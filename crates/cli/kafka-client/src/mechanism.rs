@@ -68,6 +68,15 @@ impl Credentials {
             Credentials::Kerberos(_) => Mechanism::Gssapi,
         }
     }
+
+    /// The user or the Kerberos principal that logs in. `None` for a token, which only the broker reads.
+    pub fn owner(&self) -> Option<String> {
+        match self {
+            Credentials::Plain { user, .. } | Credentials::Scram { user, .. } => Some(user.clone()),
+            Credentials::Bearer(_) => None,
+            Credentials::Kerberos(initiator) => initiator.owner().ok(),
+        }
+    }
 }
 
 impl Token {

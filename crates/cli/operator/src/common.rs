@@ -32,7 +32,11 @@ pub struct Common {
 
 impl Common {
     pub fn client(&self) -> Client {
-        Client::new(self.addresses(), self.timeout, self.settings())
+        let settings = self.settings();
+        if let Some(credentials) = settings.credentials() {
+            crate::outcome::LOGIN.get_or_init(|| credentials.clone());
+        }
+        Client::new(self.addresses(), self.timeout, settings)
     }
 
     pub fn cluster(&self) -> Result<Cluster, Failure> {

@@ -8,7 +8,7 @@ use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 
-use kafka_client::Failure;
+use kafka_client::{Credentials, Failure};
 use serde::Serialize;
 
 use crate::table::{printable, printable_json};
@@ -18,6 +18,8 @@ pub const TROUBLE_EXIT_CODE: u8 = 3;
 
 /// Why a result could not be written.
 static UNWRITTEN: OnceLock<String> = OnceLock::new();
+/// A denial names its owner, which is not obvious with a profile or a cache of Kerberos tickets.
+pub(crate) static LOGIN: OnceLock<Credentials> = OnceLock::new();
 
 pub type Outcome = Result<Verdict, Failure>;
 
@@ -40,6 +42,9 @@ pub fn exit_code(program: &str, outcome: Outcome) -> ExitCode {
         Ok(Verdict::Trouble) => ExitCode::from(TROUBLE_EXIT_CODE),
         Err(failure) => {
             failure.to_string().lines().for_each(|line| note(format_args!("{program}: {line}")));
+            if let Some(owner) = LOGIN.get().filter(|_| failure.is_denial()).and_then(Credentials::owner) {
+                note(format_args!("{program}: the login at Chronik is that of {owner}"));
+            }
             ExitCode::FAILURE
         }
     }

@@ -9,7 +9,7 @@
 //! | Each `--client-certificate FILE` | | No listener accepts the certificate. |
 //! | The peers' CA | | A client listener trusts this CA or the peer certificate, and `peer.ssl.allowed.names` is not set. |
 //! | Users | | `sasl.users.file` is unreadable or has a malformed line. |
-//! | Kerberos | The keytab lacks the advertised host, or the replay cache cannot be written. | The Kerberos library is missing, or the keytab is unreadable or has no key of the service. |
+//! | Kerberos | The keytab lacks the advertised host, or the replay cache cannot be kept in memory. | The Kerberos library is missing, or the keytab is unreadable or has no key of the service. |
 //! | Secrets | Every user can read a key file, the users file, or a settings file that contains a secret. | |
 
 use std::path::PathBuf;

@@ -61,6 +61,16 @@ impl Kdc {
         self.change_key(principal, principal.split('/').next().expect("a component"));
     }
 
+    /// Makes the KDC count the principal's failed logins, as Active Directory does.
+    pub(super) fn require_preauthentication(&self, principal: &str) {
+        succeed(self.prepare(program("kadmin.local")).args(["modprinc", "+requires_preauth", principal]));
+    }
+
+    pub(super) fn failed_logins(&self, principal: &str) -> usize {
+        let text = succeed(self.prepare(program("kadmin.local")).args(["getprinc", principal]));
+        text.lines().find_map(|line| line.strip_prefix("Failed password attempts: ")?.parse().ok()).expect("it says")
+    }
+
     /// Gives the principal a new key, and appends that key to the file `NAME.keytab`.
     pub(super) fn change_key(&self, principal: &str, name: &str) {
         succeed(self.prepare(program("kadmin.local")).args(["ktadd", "-k", &format!("{name}.keytab"), principal]));
@@ -79,8 +89,9 @@ impl Kdc {
     /// Configures the broker so that its SASL listeners accept this KDC's tickets as well as PLAIN.
     pub(super) fn enrol(&self, broker: &mut Broker) {
         let folder = self.files.folder().display();
+        // The library's own folder for its replay cache does not exist, because logins must not need it.
         broker.options.launcher =
-            vec!["env".into(), format!("KRB5_CONFIG={folder}/krb5.conf"), format!("KRB5RCACHEDIR={folder}")];
+            vec!["env".into(), format!("KRB5_CONFIG={folder}/krb5.conf"), format!("TMPDIR={folder}/missing")];
         let settings = ["sasl.enabled.mechanisms=GSSAPI,PLAIN", "sasl.kerberos.keytab={files}/kafka.keytab"];
         broker.set(&settings, &self.files);
     }

@@ -205,7 +205,7 @@ fn on_kerberos_library_error(broker: &Broker, session: &Session, why: LibraryCal
         LibraryCallError::Blocked => {
             let reason = format!(
                 "GSSAPI: the Kerberos library has not answered for {LIBRARY_CALLS_STUCK_AFTER:?}; look for a process \
-                 that locks the keytab or the replay cache (`lslocks`), or for a file system that hangs"
+                 that locks the keytab (`lslocks`), or for a file system that hangs"
             );
             session.on_failed_login(broker, None, &reason);
             Close::LoginFailed

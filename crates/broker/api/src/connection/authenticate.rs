@@ -1,7 +1,7 @@
 //! Authenticates a new connection: the TLS handshake and the SASL login, before the first ordinary request.
 //!
-//! *Invariants*: a client that has not authenticated gets few resources: a few small requests one at a time, ten
-//! seconds for each, and a memory budget apart from that of authenticated clients.
+//! *Invariants*: a client that has not authenticated gets few resources: a few small requests one at a time, a
+//! limited time for each, and a memory budget apart from that of authenticated clients.
 //! *Not here*: how that time is counted, and which connections are closed to make room for others (`newcomers`).
 
 use std::io;

@@ -24,6 +24,9 @@ use crate::broker::Broker;
 /// The time that a client gets for each step of its login. The limit is not on the whole login, because a machine that
 /// starts thousands of clients is slow but makes progress.
 const LOGIN_STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a listener with Kerberos. Sarama asks for its tickets only after it has connected, and loses 5 s in each
+/// of up to four exchanges while one of the KDCs is silent.
+const KERBEROS_LOGIN_STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// A connection that has kept the broker waiting this long during its login may be closed. That happens only if another
 /// client needs its memory, or its place under a limit on the number of connections.
 const STALLED_LOGIN_DELAY: Duration = Duration::from_secs(1);
@@ -179,11 +182,14 @@ impl Newcomer<'_> {
     /// Resolves when the client has used up the time for the next step of its login.
     pub(super) async fn until_timed_out(&self) -> CloseCause {
         let rt = &self.broker.rt;
+        let listener = &self.broker.config.process.listeners[self.login.connection.session.listener];
+        let has_kerberos = listener.sasl.as_ref().is_some_and(|sasl| sasl.kerberos.is_some());
+        let timeout = if has_kerberos { KERBEROS_LOGIN_STEP_TIMEOUT } else { LOGIN_STEP_TIMEOUT };
         loop {
-            let left = (self.waited_at_last_step.get() + LOGIN_STEP_TIMEOUT)
-                .saturating_sub(self.login.time_waited_for_client(rt.now()));
+            let left =
+                (self.waited_at_last_step.get() + timeout).saturating_sub(self.login.time_waited_for_client(rt.now()));
             if left.is_zero() {
-                return CloseCause::NoLoginInTime(LOGIN_STEP_TIMEOUT);
+                return CloseCause::NoLoginInTime(timeout);
             }
             rt.sleep(left).await;
         }
