@@ -24,6 +24,8 @@ pub(crate) enum Cause {
     AllProcessors,
     Drive,
     Follower,
+    /// A broker's whole process did not run for a while.
+    Pause,
 }
 
 /// The likely bottleneck of a run and the evidence for it, in plain sentences for the report.

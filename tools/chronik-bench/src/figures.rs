@@ -1,9 +1,9 @@
 //! The measurements of a run, and the figures computed from them.
 //!
 //! Owns: counting, merging the threads' counts, and the figures.
-//! Invariants: the rate is the number of records answered within the window, divided by its length. Latency covers
-//!   every record that was due within the window, however late its answer came; a record that was never sent counts
-//!   with the time that it waited. Failures are counted in the whole run, warm-up included.
+//! Invariants: the rate is the number of records answered within the window, divided by its length, and never above a
+//!   fixed rate. Latency covers every record that was due within the window, however late its answer came; a record
+//!   that was never sent counts with the time that it waited. Failures are counted in the whole run, warm-up included.
 //! Not here: how figures are shown (`report`, `plot`).
 //! Why: ignoring late responses would flatter runs in which the broker stalled.
 
@@ -184,6 +184,16 @@ impl Figures {
         for interval in &mut self.timeline.intervals {
             interval.msgs_per_s /= groups as f64;
             interval.mb_per_s /= groups as f64;
+        }
+        self
+    }
+
+    /// Leaves out of the throughput what exceeds the fixed `rate`. Only that many records were due in the window, so any
+    /// others were delayed in the warm-up.
+    pub(crate) fn without_surplus(mut self, rate: Option<f64>) -> Self {
+        if let Some(rate) = rate.filter(|rate| self.msgs_per_s > *rate) {
+            self.mb_per_s *= rate / self.msgs_per_s;
+            self.msgs_per_s = rate;
         }
         self
     }

@@ -8,38 +8,34 @@
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
+use kafka_client::cluster::{Cluster, Of};
 use kafka_client::group::Member;
-use kafka_client::requests;
-use kafka_client::wire::{Wire, address};
+use kafka_client::wire::Wire;
+use kafka_client::{Client, Failure, requests};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     JoinGroupRequest, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::client::{Plan, bootstrap, connect};
+use crate::client::connect;
+use crate::interrupt;
 use crate::options::Options;
 use crate::topic::Topics;
-use crate::{interrupt, wait};
 
 /// The longest session timeout that brokers allow by default. A member with it needs no heartbeats.
 pub(crate) const SESSION_TIMEOUT_MS_MAX: i32 = 1_800_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
-/// From version 4 on, a request may ask for several coordinators.
-const FIND_VERSION_MAX: i16 = 3;
 /// From version 4 on, a new member has to join twice.
 const JOIN_VERSION_MAX: i16 = 3;
 const SYNC_VERSION_MAX: i16 = 3;
 pub(crate) const HEARTBEAT_VERSION_MAX: i16 = 3;
 /// From version 8 on, a request may name several groups.
 const FETCH_VERSION_MAX: i16 = 7;
-const DELETE_GROUPS_VERSION_MAX: i16 = 2;
 pub(crate) const COMMIT_VERSION_MAX: i16 = 8;
-const RETRY: Duration = Duration::from_millis(5);
 
 /// Open connections, by their address or comma-separated list of addresses.
 pub(crate) struct Connections {
@@ -139,61 +135,52 @@ pub(crate) fn receive_commit(wire: &mut Wire) -> Result<Option<ResponseError>> {
     Ok(commit_error(&wire.receive_last::<OffsetCommitRequest>()?))
 }
 
-/// Creates a consumer group by committing `start_offsets` for it, so that its members will start there.
-pub(crate) fn create(name: &str, plan: &Plan, start_offsets: &[i64]) -> Result<()> {
-    let member = Member::new(name);
-    let request = commit_request(&member, &plan.topics, (0..).zip(start_offsets.iter().copied()));
-    let mut connections = Connections::new(&plan.options);
-    wait::until(&format!("group {name} cannot commit"), || {
-        let coordinator = find_coordinator(&member, &plan.options, &mut connections)?;
-        match commit_error(&connections.to(&coordinator)?.call(&request, COMMIT_VERSION_MAX)?) {
-            None => Ok(Some(())),
-            Some(error) if error.is_retriable() => Ok(None),
-            Some(error) => bail!("group {name} cannot commit: {error}"),
-        }
-    })
-}
+/// Finds the coordinators of groups, and sends the requests that are not measured.
+pub(crate) struct Coordinators(Cluster);
 
-/// Deletes a group that its members have left. Monitoring would otherwise report its lag for days.
-pub(crate) fn delete(name: &str, options: &Options) -> Result<()> {
-    let member = Member::new(name);
-    let request = requests::delete_group(name);
-    let mut wire = connect(&coordinator_address(&member, &mut bootstrap(options)?)?, &options.login())?;
-    wire.call(&request, DELETE_GROUPS_VERSION_MAX)?
-        .results
-        .iter()
-        .try_for_each(|it| check("DeleteGroups", it.error_code))
-}
-
-/// Asks for the address of the group's coordinator, without retrying.
-pub(crate) fn coordinator_address(member: &Member, wire: &mut Wire) -> Result<String> {
-    let found = wire.call(&requests::find_group_coordinator(member.group()), FIND_VERSION_MAX)?;
-    check("FindCoordinator", found.error_code).map(|()| address(&found.host, found.port))
-}
-
-/// Returns the address of the group's coordinator. Waits for up to `--timeout` until a broker serves the group.
-pub(crate) fn find_coordinator(member: &Member, options: &Options, connections: &mut Connections) -> Result<String> {
-    let until = Instant::now() + options.timeout;
-    loop {
-        match find_loaded_coordinator(member, &options.bootstrap_servers, connections).map_err(anyhow::Error::downcast)
-        {
-            Ok(coordinator) => return Ok(coordinator),
-            Err(Ok(error)) => {
-                ensure!(ResponseError::is_retriable(&error), "group {}: {error}", member.group().as_str())
-            }
-            // A broker is unreachable, but the error does not say which one, so drop all connections and reconnect.
-            Err(Err(_)) => *connections = Connections::new(options),
-        }
-        interrupt::check()?;
-        ensure!(Instant::now() < until, "group {} has no coordinator", member.group().as_str());
-        std::thread::sleep(RETRY);
+impl Coordinators {
+    pub(crate) fn connect(options: &Options) -> Result<Self> {
+        let addresses = options.bootstrap_servers.split(',').map(|it| it.trim().to_owned()).collect();
+        let client = Client::new(addresses, options.timeout, options.login());
+        Ok(Self(Cluster::connect(client, |line| eprintln!("chronik-bench: {line}"))?))
     }
-}
 
-fn find_loaded_coordinator(member: &Member, bootstrap: &str, connections: &mut Connections) -> Result<String> {
-    let coordinator = coordinator_address(member, connections.to(bootstrap)?)?;
-    // The coordinator may still be loading the group; then this request fails.
-    let request = OffsetFetchRequest::default().with_group_id(member.group().clone());
-    let fetched = connections.to(&coordinator)?.call(&request, FETCH_VERSION_MAX)?;
-    check("OffsetFetch", fetched.error_code).map(|()| coordinator)
+    /// Returns the address of the group's coordinator. Waits for up to `--timeout` until it has loaded the group.
+    pub(crate) fn find(&mut self, member: &Member) -> Result<String> {
+        let request = OffsetFetchRequest::default().with_group_id(member.group().clone());
+        self.ask(member.group(), |coordinator| {
+            let code = coordinator.call_in(2..=FETCH_VERSION_MAX, &request)?.error_code;
+            kafka_client::check("its coordinator", code, None).map(|()| coordinator.address().to_owned())
+        })
+    }
+
+    /// Asks once which broker coordinates the group now. A measured request must not wait for the pauses of [`Self::find`].
+    pub(crate) fn find_again(&mut self, member: &Member) -> Option<String> {
+        self.0.forget_coordinators();
+        Some(self.0.coordinator(Of::Group, member.group()).ok()?.address().to_owned())
+    }
+
+    /// Creates a consumer group by committing `start_offsets` for it, so that its members will start there.
+    pub(crate) fn create_group(&mut self, name: &str, topics: &Topics, start_offsets: &[i64]) -> Result<()> {
+        let request = commit_request(&Member::new(name), topics, (0..).zip(start_offsets.iter().copied()));
+        self.ask(name, |coordinator| {
+            let error = commit_error(&coordinator.call_in(2..=COMMIT_VERSION_MAX, &request)?);
+            kafka_client::check("cannot commit", error.map_or(0, |it| it.code()), None)
+        })
+    }
+
+    /// Deletes a group that its members have left, without waiting for a coordinator. Monitoring would otherwise report its
+    /// lag for days.
+    pub(crate) fn delete_group(&mut self, name: &str) -> Result<()> {
+        let results = self.0.coordinator(Of::Group, name)?.call(&requests::delete_group(name))?.results;
+        results.iter().try_for_each(|it| check("DeleteGroups", it.error_code))
+    }
+
+    fn ask<T>(&mut self, group: &str, ask: impl Fn(&mut Client) -> Result<T, Failure>) -> Result<T> {
+        let asked = self.0.persist(|cluster| {
+            interrupt::check().map_err(|error| error.to_string())?;
+            ask(cluster.coordinator(Of::Group, group)?)
+        });
+        asked.with_context(|| format!("group {group}"))
+    }
 }

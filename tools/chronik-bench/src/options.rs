@@ -14,6 +14,7 @@ pub(crate) mod properties;
 mod study;
 mod target;
 pub(crate) mod values;
+mod warnings;
 pub(crate) mod workload;
 
 use std::time::Duration;
@@ -24,6 +25,7 @@ use command_config::CommandConfig;
 use help::{ABOUT, EXAMPLES, LONG_ABOUT};
 use serde::Serialize;
 pub(crate) use study::SweepAndOutputFlags;
+use target::TargetConfig;
 pub(crate) use target::{TARGETS_MAX, Target};
 pub(crate) use values::{Acks, Pair, Rate, SizeRange, Sweep};
 
@@ -69,6 +71,10 @@ pub(crate) struct Options {
     #[arg(conflicts_with_all = ["bootstrap_servers", "servers_alias"])]
     #[serde(skip)]
     pub targets: Vec<Target>,
+    /// The --command-config of one target, which replaces the common one (repeatable)
+    #[arg(long = "target-config", value_name = "NAME=FILE", action = ArgAction::Append, requires = "targets")]
+    #[serde(skip)]
+    pub target_configs: Vec<TargetConfig>,
     /// TLS and SASL: a properties file as for Kafka's tools or for librdkafka; of its other settings, only bootstrap.servers counts
     #[arg(long, value_name = "FILE")]
     #[serde(rename = "security", skip_serializing_if = "Option::is_none")]

@@ -29,7 +29,7 @@ pub(crate) fn render(results: &SweepResults, provenance: &Provenance) -> String 
     );
     put_alerts(&mut html, results);
     match results.search_results.is_empty() {
-        true => findings::put_bottlenecks(&mut html, results),
+        true => findings::put_headlines(&mut html, results),
         false => findings::put_search_results(&mut html, results),
     }
     tables::put_repeats_table(&mut html, results);

@@ -3,7 +3,8 @@
 //! Map: `charts` and `time` choose what is shown, `axis` and `labels` where it lies, and `chart` draws it. `page` shows
 //!   charts, too.
 //! Invariants: pure; every string is escaped.
-//! Why by hand: a dozen lines and labels need no drawing library.
+//! Why by hand: `plotters` draws no tooltips, lets the labels of near dots cover each other, and has fixed colours,
+//!   which suit only a light or a dark page. With those added, it would replace little more than the grid.
 
 mod axis;
 mod chart;

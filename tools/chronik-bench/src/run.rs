@@ -23,7 +23,7 @@ use crate::figures::{Figures, Recorder};
 use crate::load::Window;
 use crate::options::{ClientKind, JAVA_BATCH_BYTES, JAVA_IN_FLIGHT, Mode, Options};
 use crate::sys;
-use crate::topic::{self, Topics};
+use crate::topic::{self, CreatedTopics, Topics};
 
 /// Runs the selected mode, and deletes the topics if they are temporary or `--delete-topic` is set. Returns the figures
 /// with the options that were in effect.
@@ -33,20 +33,30 @@ pub(crate) fn run(options: &Options) -> Result<(Options, Figures)> {
     if options.temporary_topic {
         options.topic += &format!("-{:08x}", rand::random::<u32>());
     }
-    let mut created = Vec::new();
+    let mut created = CreatedTopics::new();
     let prepared = topic::prepare(&options, &mut created);
     // If preparing the topics failed, only those that this run created are deleted, never one that existed before.
-    let topics_to_delete = if options.delete_topic && prepared.is_ok() { options.topic_names() } else { created };
+    let topics_to_delete = if options.delete_topic && prepared.is_ok() {
+        options.topic_names()
+    } else {
+        created.keys().cloned().collect()
+    };
     let outcome = prepared.and_then(|topics| measure(&options, topics));
-    if (options.delete_topic || options.temporary_topic)
-        && let Err(error) = topic::delete(&options, &topics_to_delete)
-    {
+    if !(options.delete_topic || options.temporary_topic) || topics_to_delete.is_empty() {
+        return outcome;
+    }
+    if let Err(error) = topic::delete(&options, &topics_to_delete) {
         // A failed deletion fails the command only if `--delete-topic` asked for it and the run itself has succeeded.
         // In all other cases it is printed as a warning.
         if options.delete_topic && outcome.is_ok() {
             return Err(error);
         }
         eprintln!("chronik-bench: delete the topic {} yourself: {error:#}", options.topic);
+    } else if let Err(error) = topic::purge(&options, &created) {
+        eprintln!(
+            "chronik-bench: the deleted topic {} may keep its space until it is purged: {error:#}",
+            options.topic
+        );
     }
     outcome
 }
@@ -60,7 +70,8 @@ fn measure(options: &Options, topics: Topics) -> Result<(Options, Figures)> {
         Mode::Commit => commit::run(&plan),
         Mode::Rebalance => rebalance::run(&plan),
     };
-    Ok((options, figures?))
+    let figures = figures?.without_surplus(options.rate());
+    Ok((options, figures))
 }
 
 /// Returns a copy of the options in which defaults are replaced by the values that the run uses.

@@ -13,6 +13,7 @@ mod answer;
 mod case;
 mod differences;
 mod file;
+mod headline;
 mod output;
 mod record;
 mod results;
@@ -22,6 +23,7 @@ mod table;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(crate) use answer::SearchResult;
@@ -58,7 +60,8 @@ pub(crate) fn run(options: &Options, arguments: &[String]) -> Result<bool> {
     outcome.and(finished).map(|()| sweep.results.is_success())
 }
 
-/// Returns every combination of the values of the `--sweep` flags. Fails if one of them cannot be run.
+/// Returns every combination of the values of the `--sweep` flags. Fails if one of them cannot be run, and prints
+/// their warnings.
 fn swept_combinations(options: &Options, arguments: &[String]) -> Result<Vec<Vec<SweptValue>>> {
     options.study.check_sweeps()?;
     let mut points = vec![Vec::new()];
@@ -68,8 +71,11 @@ fn swept_combinations(options: &Options, arguments: &[String]) -> Result<Vec<Vec
         points = swept.flat_map(extended).collect();
     }
     let mut servers = Vec::new();
+    let mut warnings = BTreeSet::new();
     for point in &points {
-        servers.push(options_with(options, arguments, point)?.bootstrap_servers);
+        let options_of_point = options_with(options, arguments, point)?;
+        warnings.extend(options_of_point.warnings());
+        servers.push(options_of_point.bootstrap_servers);
         if options.study.max_p99.is_some() {
             let step = options_with(options, arguments, &[&[SweptValue::rate(1.0)], &point[..]].concat())
                 .context("--max-p99 needs a load that can have a --rate")?;
@@ -78,6 +84,7 @@ fn swept_combinations(options: &Options, arguments: &[String]) -> Result<Vec<Vec
     }
     servers.dedup();
     ensure!(servers.len() == 1, "--sweep cannot change the brokers: give --target NAME=HOST:PORT for each cluster");
+    warnings.iter().for_each(|warning| eprintln!("chronik-bench: {warning}"));
     Ok(points)
 }
 
@@ -101,8 +108,8 @@ fn clusters(options: &Options) -> Result<Vec<Cluster>> {
     let unnamed = [Target { name: servers.clone(), bootstrap_servers: servers.clone() }];
     let targets = if options.targets.is_empty() { &unnamed[..] } else { &options.targets[..] };
     let contact = |target: &Target| {
-        let options = Options { bootstrap_servers: target.bootstrap_servers.clone(), ..options.clone() };
-        let brokers = topic::count_brokers(&options).with_context(|| format!("target {}", target.name))?;
+        let brokers =
+            topic::count_brokers(&options.on_target(target)).with_context(|| format!("target {}", target.name))?;
         Ok(Cluster { target: target.clone(), brokers: Some(brokers) })
     };
     targets.iter().map(contact).collect()
@@ -168,9 +175,7 @@ impl RunningSweep<'_> {
     fn measure_case(&self, case: SweepCase, max_p99_ms: Option<f64>) -> Result<FinishedRun> {
         interrupt::check()?;
         let target = &self.results.clusters[self.results.cluster_index(&case)].target;
-        let mut options = options_with(self.options, self.arguments, &case.swept)?;
-        options.bootstrap_servers.clone_from(&target.bootstrap_servers);
-        options.targets.retain(|other| other == target);
+        let options = options_with(self.options, self.arguments, &case.swept)?.on_target(target);
         let name = case.name_or(&target.name);
         eprintln!("chronik-bench: {name}");
         let (options, figures) = run::run(&options).context(name)?;

@@ -16,7 +16,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 pub(crate) use offsets::{OffsetKind, offsets};
-pub(crate) use prepare::{delete, prepare};
+pub(crate) use prepare::{CreatedTopics, delete, prepare, purge};
 
 use crate::client::{bootstrap, explain};
 use crate::options::Options;

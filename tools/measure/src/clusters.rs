@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use extensions::load::PAUSE_METER_THREAD;
 use harness::broker::Options;
 use harness::cluster::Cluster;
 use harness::process::Process;
@@ -135,6 +136,7 @@ pub(crate) fn exact_cpu_seconds(process: &Process) -> Result<f64> {
 }
 
 fn sleeps_of(thread: &Path) -> Option<f64> {
-    let status = fs::read_to_string(thread.join("status")).ok()?;
+    // One thread sleeps only because the benchmark reads the broker's counters.
+    let status = fs::read_to_string(thread.join("status")).ok().filter(|it| !it.contains(PAUSE_METER_THREAD))?;
     status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?.trim().parse().ok()
 }

@@ -16,6 +16,9 @@ use serde::{Deserialize, Serialize};
 pub use busiest::{Busiest, Client, ClientRates, Order, ROWS_MAX, Selection, ShardRates, TopicRates, Usage};
 pub use counters::{Counters, CpuQuota, FollowerCounters, ProcessorTimes, Shard, StageLatencies, Times, machine_id};
 
+/// The name of the broker's thread that measures [`Counters::pauses`].
+pub const PAUSE_METER_THREAD: &str = "pause-meter";
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Question {

@@ -232,6 +232,19 @@ impl Rt {
             Rt::Sim(sim) => sim.unblock(work).await,
         }
     }
+
+    /// As [`Rt::unblock`], and also returns the processor time of the work. It takes none in simulations.
+    pub async fn unblock_timed<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> (T, Duration) {
+        let clock = match self {
+            Rt::Ring => reactor::thread_cpu_time,
+            Rt::Sim(_) => || Duration::ZERO,
+        };
+        self.unblock(move || {
+            let before = clock();
+            (work(), clock() - before)
+        })
+        .await
+    }
 }
 
 #[cfg(test)]

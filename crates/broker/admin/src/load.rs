@@ -5,9 +5,10 @@
 //! the shards' metrics, /proc, the cgroup -> counters
 //! ```
 //!
-//! *Which core*: the admin thread. *Invariants*: a question waits for no shard, and changes nothing.
+//! *Which core*: the admin thread. *Invariants*: a question waits for no shard, and changes no figure.
 
 mod counters;
+mod pauses;
 pub(crate) mod saturation;
 pub(crate) mod window;
 
@@ -33,11 +34,12 @@ pub(crate) async fn measure_periodically(shared: Arc<Shared>) {
 
 pub(crate) async fn answer_load_requests(shared: Arc<Shared>) {
     let process_id = format!("{:032x}", Rt::Ring.random_u128());
+    let mut pause_meter = pauses::PauseMeter::new();
     loop {
         let (Question { wants_counters: counters, busiest }, reply) = shared.link.broker_load.next().await;
         let answer = Answer {
             broker: shared.config.process.node_id.0,
-            counters: counters.then(|| counters::read_all(&shared, &process_id)),
+            counters: counters.then(|| counters::read_all(&shared, &process_id, pause_meter.read())),
             busiest: busiest.and_then(|selection| lock(&shared.reporter).busiest(selection)),
         };
         reply(serde_json::to_vec(&answer).expect("plain data can be written").into());

@@ -32,11 +32,12 @@ impl ConnectionUsage {
         self.uncollected.borrow_mut().requests += 1.0;
     }
 
-    pub(crate) fn count_produced(&self, batch: &BatchHeader) {
+    /// The client has sent `sent_bytes`. The batch has another size if the broker has recompressed it.
+    pub(crate) fn count_produced(&self, batch: &BatchHeader, sent_bytes: usize) {
         let mut usage = self.uncollected.borrow_mut();
         usage.produced_batches += 1.0;
         usage.produced_records += f64::from(batch.record_count);
-        usage.produced_bytes += batch.batch_bytes as f64;
+        usage.produced_bytes += sent_bytes as f64;
     }
 
     pub(crate) fn count_consumed(&self, records: u64, bytes: usize) {

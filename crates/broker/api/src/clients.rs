@@ -39,7 +39,7 @@ impl Clients {
         let connections = Rc::new(Connections::new(memory));
         let broker = Rc::new(Broker {
             fetch_sessions: FetchSessions::new(shard.clone()),
-            batch_checks: BatchChecks::new(config.broker.record_validation_enable),
+            batch_checks: BatchChecks::new(config.broker.record_validation_enable, metrics.clone()),
             rt,
             shard,
             mesh,

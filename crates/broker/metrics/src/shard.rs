@@ -295,6 +295,8 @@ metric_set! {
         inherited_leftovers: LastError;
         /// The processor time of the shard's thread.
         cpu: ThreadClock;
+        /// The processor time for which the blocking pool has recompressed the batches of this shard's clients.
+        recompressing_ns: Counter;
         /// The total time in which at least one flush cycle was in flight.
         flushing: TimeSpanUnion;
         /// The replication to each other broker.

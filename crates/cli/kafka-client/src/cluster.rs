@@ -50,8 +50,10 @@ pub struct Cluster {
     id: String,
     /// With their leader epochs.
     leaders: Each<(i32, i32)>,
-    /// With connections of their own, which no quota of bytes holds up.
-    coordinators: BTreeMap<(Of, String), Client>,
+    /// The address of each group's or transactional id's coordinator.
+    coordinator_addresses: BTreeMap<(Of, String), String>,
+    /// By address. They have connections of their own, which no quota of bytes holds up.
+    coordinators: BTreeMap<String, Client>,
     topic_ids: BTreeMap<String, Uuid>,
     looked_at: Instant,
     note: fn(String),
@@ -74,8 +76,17 @@ impl Cluster {
     }
 
     fn over(any: Client, note: fn(String)) -> Cluster {
-        let (brokers, id, leaders, coordinators, topic_ids) = Default::default();
-        Cluster { any, brokers, id, leaders, coordinators, topic_ids, looked_at: Instant::now(), note }
+        Cluster {
+            any,
+            brokers: BTreeMap::new(),
+            id: String::new(),
+            leaders: Each::new(),
+            coordinator_addresses: BTreeMap::new(),
+            coordinators: BTreeMap::new(),
+            topic_ids: BTreeMap::new(),
+            looked_at: Instant::now(),
+            note,
+        }
     }
 
     /// For a request's own timeout. It ends before the client's, so that the broker can still say what went wrong.
@@ -93,7 +104,7 @@ impl Cluster {
                     timeout.saturating_sub(waited).as_secs() + 1
                 ));
             }
-            cluster.coordinators.clear();
+            cluster.forget_coordinators();
             cluster.any.move_on();
         })
     }
@@ -145,6 +156,7 @@ impl Cluster {
 
     /// Closes their connections.
     pub fn forget_coordinators(&mut self) {
+        self.coordinator_addresses.clear();
         self.coordinators.clear();
     }
 
@@ -251,8 +263,8 @@ impl Cluster {
     }
 
     pub fn coordinator(&mut self, of: Of, name: &str) -> Result<&mut Client> {
-        match self.coordinators.entry((of, name.to_owned())) {
-            Entry::Occupied(known) => Ok(known.into_mut()),
+        let address = match self.coordinator_addresses.entry((of, name.to_owned())) {
+            Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
                 let request = match of {
                     Of::Group => requests::find_group_coordinator(name),
@@ -264,9 +276,10 @@ impl Cluster {
                     found.error_code,
                     found.error_message.as_ref(),
                 )?;
-                Ok(place.insert(self.any.to(&address(&found.host, found.port))))
+                place.insert(address(&found.host, found.port))
             }
-        }
+        };
+        Ok(self.coordinators.entry(address.clone()).or_insert_with(|| self.any.to(address)))
     }
 
     /// Asks again for the partitions that have no answer yet, until all have one.

@@ -88,6 +88,11 @@ impl Settings {
         &self.bootstrap_servers
     }
 
+    /// The names of all properties that were given.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.given.keys().map(String::as_str)
+    }
+
     /// The same TLS, but no login.
     pub fn without_login(&self) -> Settings {
         Settings { credentials: None, ..self.clone() }

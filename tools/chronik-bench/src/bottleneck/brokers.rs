@@ -79,7 +79,7 @@ fn compute_load(broker_id: i32, first: &Counters, last: &Counters) -> Option<Bro
     let processor_wait_share: f64 =
         flushing.map(|(_, shard)| stolen_share + FLUSH_CYCLES_IN_FLIGHT_MAX * shard.waiting).sum();
     let cycles = last.stages.flush.since(&first.stages.flush);
-    let tail_ms = cycles.sum_ns as f64 / 1e6 / 100.0;
+    let pauses = first.pauses.as_ref().zip(last.pauses.as_ref()).map(|(before, after)| after.since(before));
     let processor_wait_ms = processor_wait_share * elapsed_ns as f64 / 1e6;
     let held_requests_by_shard = shards()
         .map(|(before, after)| growth_ratio(before.stages.produce.sum_ns, after.stages.produce.sum_ns, elapsed_ns));
@@ -93,31 +93,39 @@ fn compute_load(broker_id: i32, first: &Counters, last: &Counters) -> Option<Bro
         is_local: last.machine_id.is_some() && last.machine_id == machine_id(),
         cpu_limited_share,
         stolen_share,
+        longest_pause_ms: pauses.map(|pauses| as_ms(pauses.quantile(1.0))),
         produced_mb_per_s: mb_per_s(|shard| shard.produced_bytes),
         fetched_mb_per_s: mb_per_s(|shard| shard.fetched_bytes),
         flushed_mb_per_s: mb_per_s(|shard| shard.flushed_bytes),
         produce: summarize_latency(&last.stages.produce.since(&first.stages.produce)),
         held_requests: held_requests_by_shard.fold(0.0, f64::max),
-        flush: LatencySummary { p99_ms: time_weighted_quantile_ms(&cycles, tail_ms), ..summarize_latency(&cycles) },
-        drive_p99_ms: time_weighted_quantile_ms(&cycles, tail_ms + processor_wait_ms),
+        flush: summarize_latency(&cycles),
+        drive_p99_ms: time_weighted_p99_ms(&cycles, processor_wait_ms),
         followers: followers.collect(),
         link_troubles: last.link_troubles.clone(),
         under_replicated_partitions: first.under_replicated_partitions.max(last.under_replicated_partitions),
     })
 }
 
-fn summarize_latency(times: &Times) -> LatencySummary {
-    let ms = |time: Option<Duration>| time.unwrap_or_default().as_secs_f64() * 1e3;
-    // The typical time is the mean, capped at the p95. One long stall would dominate a plain mean, and a median would
-    // miss a drive that is throttled in bursts.
-    LatencySummary { typical_ms: ms(times.mean().min(times.quantile(0.95))), p99_ms: ms(times.quantile(0.99)) }
+fn as_ms(time: Option<Duration>) -> f64 {
+    time.unwrap_or_default().as_secs_f64() * 1e3
 }
 
-/// Returns a quantile of the flush cycles' durations that is weighted by time: it leaves out the slowest cycles that
-/// together took `ignored_tail_ms`, and returns the duration of the slowest cycle that remains. A quantile by count
-/// would hide a stall, which is one cycle among thousands but delays every record that arrives meanwhile.
-fn time_weighted_quantile_ms(cycles: &Times, mut ignored_tail_ms: f64) -> f64 {
-    for (bound_us, count) in cycles.counts_by_upper_bound_us.iter().rev() {
+fn summarize_latency(times: &Times) -> LatencySummary {
+    // The typical time is the mean, capped at the p95. One long stall would dominate a plain mean, and a median would
+    // miss a drive that is throttled in bursts.
+    LatencySummary {
+        typical_ms: as_ms(times.mean().min(times.quantile(0.95))),
+        p99_ms: time_weighted_p99_ms(times, 0.0),
+    }
+}
+
+/// Leaves out the longest durations that together make up 1 % of the sum and `excused_ms` more, and returns the longest
+/// that remains. A quantile by count would hide a stall, which is one duration among thousands but delays every record
+/// that arrives meanwhile.
+fn time_weighted_p99_ms(times: &Times, excused_ms: f64) -> f64 {
+    let mut ignored_tail_ms = times.sum_ns as f64 / 1e6 / 100.0 + excused_ms;
+    for (bound_us, count) in times.counts_by_upper_bound_us.iter().rev() {
         let bound_ms = *bound_us as f64 / 1e3;
         ignored_tail_ms -= bound_ms * *count as f64;
         if ignored_tail_ms < 0.0 {

@@ -11,6 +11,12 @@ use crate::options::{Acks, Mode, Options};
 /// fallen behind the producers.
 const CONSUMED_FRACTION_OF_ACKED_MIN: f64 = 0.9;
 
+/// A latency is in the long tail if it is this many times the median, and longer than it by [`TAIL_EXCESS_MS_MIN`].
+const TAIL_TO_MEDIAN_RATIO_MIN: f64 = 3.0;
+const TAIL_EXCESS_MS_MIN: f64 = 10.0;
+/// Stalls limit a run if they take this share of its time. They lower its rate, although few records meet one.
+pub(super) const STALL_SHARE_OF_RUN_MIN: f64 = 0.2;
+
 /// All measurements of one run: of its clients, of the load generator's process and of the brokers.
 #[derive(Clone, Debug)]
 #[cfg_attr(test, derive(serde::Deserialize))]
@@ -36,6 +42,8 @@ pub(super) struct ClientMeasurements {
     pub ack: LatencySummary,
     /// The highest latency of any record, as a share of the run's duration.
     pub longest_wait_share: f64,
+    /// For a run without a fixed rate that stalls have limited: the latency of a record in such a stall.
+    pub stall_ms: Option<f64>,
     /// The p99 of the time from when a record was due until the load generator sent it.
     pub send_late_p99_ms: f64,
     pub linger_ms: f64,
@@ -72,6 +80,10 @@ pub(super) enum RunOutcome {
     MissedRate,
     /// The run kept its rate, but its p99 latency was above `--max-p99`.
     MissedP99,
+    /// The run met its targets, but its p99 was far above its median.
+    LongTail,
+    /// The run had no fixed rate, and is judged by its stalls. See [`RunMeasurements::of_stalls`].
+    Stalled,
     MetTargets,
 }
 
@@ -81,6 +93,7 @@ pub(super) enum RunOutcome {
 pub(super) struct LatencySummary {
     /// For times measured by clients, the median. For times measured by a broker, the mean, capped at the p95.
     pub typical_ms: f64,
+    /// For times measured by a broker, it is weighted by time, and not by their number.
     pub p99_ms: f64,
 }
 
@@ -119,6 +132,8 @@ pub(super) struct BrokerLoad {
     pub cpu_limited_share: f64,
     /// The share of the time of the broker's processors that the hypervisor gave to other virtual machines.
     pub stolen_share: f64,
+    /// The longest time for which the broker's process did not run. `None` if the broker does not measure that.
+    pub longest_pause_ms: Option<f64>,
     pub produced_mb_per_s: f64,
     pub fetched_mb_per_s: f64,
     pub flushed_mb_per_s: f64,
@@ -127,7 +142,7 @@ pub(super) struct BrokerLoad {
     /// How many produce requests a shard had received and not yet answered, averaged over the run. The value is that of
     /// the shard with the highest average.
     pub held_requests: f64,
-    /// How long a flush cycle took. The p99 is weighted by time, not by the number of cycles.
+    /// How long a flush cycle took.
     pub flush: LatencySummary,
     /// The p99 of the flush cycles that can be blamed on the drive. It is computed like `flush.p99_ms`, but also leaves
     /// out as many of the slowest cycles as the shards' waits for a processor can account for.
@@ -157,6 +172,26 @@ pub(super) enum UnmeasuredReason {
     NoAnswer,
 }
 
+impl RunMeasurements {
+    /// The same run as the records saw it that met a stall; `None` if stalls have not limited it.
+    pub(super) fn of_stalls(&self) -> Option<Self> {
+        let p99_ms = self.run.stall_ms?;
+        let mut stalls = self.clone();
+        stalls.run.outcome = RunOutcome::Stalled;
+        stalls.run.latency.p99_ms = p99_ms;
+        if self.run.ack.typical_ms > 0.0 {
+            stalls.run.ack.p99_ms = p99_ms;
+        }
+        Some(stalls)
+    }
+}
+
+impl LatencySummary {
+    fn is_in_long_tail(self, ms: f64) -> bool {
+        ms >= (TAIL_TO_MEDIAN_RATIO_MIN * self.typical_ms).max(self.typical_ms + TAIL_EXCESS_MS_MIN)
+    }
+}
+
 impl ClientMeasurements {
     pub(super) fn new(options: &Options, figures: &Figures) -> Self {
         let delay =
@@ -171,8 +206,12 @@ impl ClientMeasurements {
                 RunOutcome::MissedRate
             }
             Some(_) if max_p99_ms.is_some_and(|limit| latency.p99_ms > limit) => RunOutcome::MissedP99,
+            Some(_) if latency.is_in_long_tail(latency.p99_ms) => RunOutcome::LongTail,
             Some(_) => RunOutcome::MetTargets,
         };
+        // A closed loop always has the same number of records outstanding, so a share of all latencies is one of the run.
+        let acks = if figures.ack_p50_ms.is_some() { &figures.histograms.ack } else { &figures.histograms.latency };
+        let stall_ms = acks.time_weighted_tail_ms(STALL_SHARE_OF_RUN_MIN);
         let window_bytes = options.concurrency() as f64 * options.mean_value_bytes();
         let connections = f64::from(options.producers()) * f64::from(options.connections);
         let traffic = figures.traffic.unwrap_or_default();
@@ -186,6 +225,7 @@ impl ClientMeasurements {
             latency,
             ack: if is_acknowledged { ack } else { LatencySummary::default() },
             longest_wait_share: figures.max_ms.unwrap_or(0.0) / 1e3 / figures.elapsed_s.max(1e-3),
+            stall_ms: stall_ms.filter(|ms| outcome == RunOutcome::Unpaced && ack.is_in_long_tail(*ms)),
             send_late_p99_ms: figures.send_late_p99_ms.unwrap_or(0.0),
             linger_ms: options.linger_ms,
             batch_fill: options.batch_bytes.map_or(0.0, |max| batch_bytes / max as f64),
@@ -206,10 +246,15 @@ impl ClientMeasurements {
         self.reads_backlog || self.outruns_consumers
     }
 
-    /// Returns the figure of `latency` that matters for this run's verdict: the p99 if the run missed its p99 target,
-    /// and otherwise the typical time, because the typical time determines the throughput.
+    /// Whether the verdict must explain the slowest records. Otherwise it explains the throughput, which the typical
+    /// times determine.
+    pub(super) fn is_about_tail(&self) -> bool {
+        matches!(self.outcome, RunOutcome::MissedP99 | RunOutcome::LongTail | RunOutcome::Stalled)
+    }
+
+    /// Returns the figure of `latency` that matters for this run's verdict.
     pub(super) fn p99_or_typical_ms(&self, latency: LatencySummary) -> f64 {
-        if self.outcome == RunOutcome::MissedP99 { latency.p99_ms } else { latency.typical_ms }
+        if self.is_about_tail() { latency.p99_ms } else { latency.typical_ms }
     }
 }
 

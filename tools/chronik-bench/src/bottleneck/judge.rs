@@ -4,7 +4,8 @@
 //! asked in three rounds, and the first round with a suspect decides:
 //!
 //! 1. A quota. A client that is paused again and again is at its quota, however busy everything else is.
-//! 2. The resources: `processors`, and the drives and followers for which records wait (`waits`).
+//! 2. The resources: `processors`, and the drives, followers and paused brokers for which records wait (`waits`). If the
+//!    typical times of a closed loop show nothing, its stalls are examined.
 //! 3. The load's own settings (`clients`). A closed loop always fills its window, so that counts only at the end.
 
 mod clients;
@@ -30,6 +31,8 @@ struct Suspect {
 
 pub(super) fn judge(facts: &RunMeasurements) -> Verdict {
     let mut verdict = Verdict { unknown: words::describe_unmeasured(facts), ..Verdict::default() };
+    let stalls = facts.of_stalls().filter(|_| find_suspects(facts).is_empty());
+    let facts = stalls.as_ref().unwrap_or(facts);
     let suspects = find_suspects(facts);
     let is_undisputed = |one: &Suspect| suspects.iter().all(|other| other.cause == one.cause);
     let lost_a_broker = facts
@@ -41,21 +44,25 @@ pub(super) fn judge(facts: &RunMeasurements) -> Verdict {
     // makes records time out.
     let had_a_fault = facts.run.failed > 0 && !clients::quota_suspect(&facts.run).is_some_and(|quota| quota.is_proven);
 
+    let (kept, subject) = match facts.run.outcome {
+        RunOutcome::LongTail => ("The run kept its rate, but its latency has a long tail. ", "cause"),
+        _ => ("", "bottleneck"),
+    };
     verdict.headline = if lost_a_broker {
         "The bottleneck is unknown, because a broker restarted or did not answer. See `chronik health`.".to_owned()
     } else if had_a_fault {
         "The bottleneck is unknown, because records failed. Remove the cause of their errors first.".to_owned()
     } else if facts.run.outcome == RunOutcome::MetTargets {
-        "The run kept its rate, so it shows no bottleneck. Raise --rate to find one.".to_owned()
+        "The run kept its rate, and its latency has no long tail. Only a higher --rate shows a bottleneck.".to_owned()
     } else if let Some(found) = suspects.iter().find(|suspect| suspect.is_proven && is_undisputed(suspect)) {
         verdict.cause = Some(found.cause);
-        format!("The likely bottleneck is {}. {}", found.name, found.advice)
+        format!("{kept}The likely {subject} is {}. {}", found.name, found.advice)
     } else if suspects.is_empty() {
         verdict.unknown.push("The network and the drives' reads are not measured.".to_owned());
-        words::headline_without_suspect(facts)
+        format!("{kept}The {subject} is {}", words::describe_lack_of_suspects(facts))
     } else {
         let names = Vec::from_iter(suspects.iter().map(|suspect| suspect.name.as_str()));
-        format!("The evidence is unclear. Look first at {}.", names.join(", and at "))
+        format!("{kept}The evidence is unclear. Look first at {}.", names.join(", and at "))
     };
     for line in suspects.into_iter().map(|suspect| suspect.evidence).chain(words::general_evidence(facts)) {
         if !verdict.evidence.iter().any(|earlier| earlier.contains(&line)) {
@@ -71,6 +78,7 @@ fn find_suspects(facts: &RunMeasurements) -> Vec<Suspect> {
         return suspects;
     }
     suspects.extend(processors::cpu_suspects(facts));
+    suspects.extend(waits::pause_suspect(facts));
     suspects.extend(waits::drive_suspect(facts));
     suspects.extend(waits::follower_suspect(facts));
     if suspects.is_empty() {

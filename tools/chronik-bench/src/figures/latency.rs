@@ -82,6 +82,16 @@ impl Latency {
         nines.filter_map(|nines| Some((nines, self.quantile_ms(1.0 - 10_f64.powf(-nines))?))).collect()
     }
 
+    /// Returns the largest duration such that it and all longer ones make up at least `share` of the sum of all durations.
+    pub(crate) fn time_weighted_tail_ms(&self, share: f64) -> Option<f64> {
+        let mut left_ns = (1.0 - share) * self.0.mean() * self.count() as f64;
+        let reached = self.0.iter_recorded().find(|it| {
+            left_ns -= it.value_iterated_to() as f64 * it.count_at_value() as f64;
+            left_ns < 0.0
+        });
+        reached.map(|it| it.value_iterated_to() as f64 / 1e6)
+    }
+
     pub(crate) fn max_ms(&self) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.0.max() as f64 / 1e6)
     }

@@ -26,8 +26,12 @@ impl Options {
     /// Checks that the options are valid and compatible with each other. If not, the error explains why.
     pub(crate) fn check(&self) -> Result<()> {
         target::check(&self.targets)?;
+        self.check_target_configs()?;
         self.check_mode()?;
-        self.check_kerberos_support()?;
+        if self.targets.is_empty() {
+            self.check_kerberos_support()?;
+        }
+        self.targets.iter().try_for_each(|target| self.on_target(target).check_kerberos_support())?;
         if let Some(IneffectiveFlag { flag, requirement }) = self.ineffective_flags().first() {
             bail!("--{flag} would have no effect: it needs {requirement}");
         }

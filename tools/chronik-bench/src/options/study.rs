@@ -23,7 +23,7 @@ pub(crate) struct SweepAndOutputFlags {
     #[arg(long, value_name = "TIME", value_parser = parse_p99_limit, conflicts_with = "concurrency", help_heading = "Several runs")]
     pub max_p99: Option<Duration>,
     /// The most steps of one search; it ends sooner when it knows the rate within 5 %
-    #[arg(long, value_name = "COUNT", default_value_t = 24, value_parser = value_parser!(u16).range(1..=1000))]
+    #[arg(long, value_name = "COUNT", default_value_t = 32, value_parser = value_parser!(u16).range(1..=1000))]
     #[arg(requires = "max_p99", help_heading = "Several runs")]
     pub search_steps: u16,
     /// Make every run or search this many times, and report the median and the range

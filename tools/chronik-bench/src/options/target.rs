@@ -1,8 +1,11 @@
-//! The value of `--target`: a broker or cluster, and its name in reports.
+//! The values of `--target` and `--target-config`: a broker or cluster, its name in reports, and its login.
 
 use std::str::FromStr;
 
 use anyhow::{Result, ensure};
+
+use super::Options;
+use super::command_config::CommandConfig;
 
 /// Each target has a colour of its own in the charts.
 pub(crate) const TARGETS_MAX: usize = 8;
@@ -28,6 +31,43 @@ impl FromStr for Target {
             return Err(format!("a name has at most {NAME_CHARACTERS_MAX} characters, and no control characters"));
         }
         Ok(Self { name: name.to_owned(), bootstrap_servers: servers.to_owned() })
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct TargetConfig {
+    name: String,
+    pub config: CommandConfig,
+}
+
+impl FromStr for TargetConfig {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, path) = text.rsplit_once('=').ok_or("expected NAME=FILE, such as kafka=kafka.properties")?;
+        let config = path.trim().parse().map_err(|error| format!("{error}"))?;
+        Ok(Self { name: name.trim().to_owned(), config })
+    }
+}
+
+impl Options {
+    /// Returns the options of a run on `target` alone.
+    pub(crate) fn on_target(&self, target: &Target) -> Self {
+        let mut options = self.clone();
+        options.bootstrap_servers.clone_from(&target.bootstrap_servers);
+        options.targets.retain(|other| other == target);
+        let own = std::mem::take(&mut options.target_configs).into_iter().rfind(|it| it.name == target.name);
+        options.command_config = own.map(|it| it.config).or(options.command_config);
+        options
+    }
+
+    pub(super) fn check_target_configs(&self) -> Result<()> {
+        for TargetConfig { name, .. } in &self.target_configs {
+            let is_known = self.targets.iter().any(|target| target.name == *name);
+            ensure!(is_known, "--target-config names {name:?}, but no --target has that name");
+        }
+        ensure!(!self.is_swept("target-config"), "--sweep cannot change a login: give one --target for each");
+        Ok(())
     }
 }
 

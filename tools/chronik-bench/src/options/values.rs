@@ -72,6 +72,8 @@ impl FromStr for Rate {
 pub(crate) struct SizeRange {
     pub min: u32,
     pub max: u32,
+    /// Whether only the maximum had a unit, although the range would also be valid with that unit for both.
+    pub is_ambiguous: bool,
 }
 
 impl FromStr for SizeRange {
@@ -79,12 +81,15 @@ impl FromStr for SizeRange {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (min, max) = text.split_once('-').unwrap_or((text, text));
+        let unit = max.trim_start_matches(|it: char| !it.is_alphabetic());
+        let min_with_unit = units::parse_size(&format!("{min}{unit}")).ok();
         let min = units::parse_size(min)?;
         let max = units::parse_size(max)?;
+        let is_ambiguous = min_with_unit.is_some_and(|other| min < other && other <= max);
         if min > max || max > MESSAGE_BYTES_MAX {
             return Err(format!("expected SIZE or MIN-MAX, at most {MESSAGE_BYTES_MAX} bytes"));
         }
-        Ok(Self { min: min as u32, max: max as u32 })
+        Ok(Self { min: min as u32, max: max as u32, is_ambiguous })
     }
 }
 
@@ -237,9 +242,9 @@ mod tests {
 
     #[test]
     fn sizes_are_one_number_or_a_range() {
-        assert_eq!("256".parse(), Ok(SizeRange { min: 256, max: 256 }));
-        assert_eq!("100-1KiB".parse(), Ok(SizeRange { min: 100, max: 1024 }));
-        assert_eq!(SizeRange { min: 100, max: 1000 }.to_string(), "100-1000");
+        assert_eq!("256".parse(), Ok(SizeRange { min: 256, max: 256, is_ambiguous: false }));
+        assert_eq!("100-1KiB".parse(), Ok(SizeRange { min: 100, max: 1024, is_ambiguous: false }));
+        assert_eq!(SizeRange { min: 100, max: 1000, is_ambiguous: false }.to_string(), "100-1000");
         for wrong in ["", "9-3", "-5", "1GiB", "99999999999999999999", "20000000000GiB"] {
             assert!(wrong.parse::<SizeRange>().is_err(), "{wrong}");
         }

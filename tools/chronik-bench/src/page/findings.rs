@@ -6,7 +6,7 @@ use super::{put_chart_grid, tables};
 use crate::bottleneck::Verdict;
 use crate::clock;
 use crate::plot::{escaped, timeline_charts};
-use crate::sweep::{SweepResults, format_figure, group_by_key};
+use crate::sweep::{FinishedRun, SweepResults, format_figure};
 
 /// The width of a chart over time, chosen so that three fit into a row.
 const TIME_CHART_WIDTH: f64 = 370.0;
@@ -28,23 +28,17 @@ pub(super) fn put_search_results(html: &mut String, results: &SweepResults) {
     }
 }
 
-/// Writes the bottleneck of each target cluster's fastest run. This is used when there is no search for the highest
-/// rate, because the fastest run then says most about the cluster's limit.
-pub(super) fn put_bottlenecks(html: &mut String, results: &SweepResults) {
-    for runs in group_by_key(&results.runs, |run| &run.case.target) {
-        let fastest = runs.iter().max_by(|one, other| one.figures.msgs_per_s.total_cmp(&other.figures.msgs_per_s));
-        let Some((run, verdict)) = fastest.and_then(|run| Some((run, run.figures.bottleneck.as_ref()?))) else {
-            continue;
-        };
-        let rank = if runs.len() > 1 { ", in the fastest run" } else { "" };
-        let heading = format!(
-            "{}: {} {}{rank}",
-            run.case.name_or("Result"),
-            format_figure(run.figures.msgs_per_s),
-            run.rate_unit()
-        );
-        let _ =
-            writeln!(html, "<div class=\"answer\"><h3>{}</h3>{}</div>", escaped(&heading), escaped(&verdict.headline));
+/// Writes the best run of each target with its verdict, and why the next higher rate was not kept.
+pub(super) fn put_headlines(html: &mut String, results: &SweepResults) {
+    for headline in results.headlines() {
+        let _ = writeln!(html, "<div class=\"answer\"><h3>{}</h3>", escaped(&headline.text()));
+        let verdict = |run: &FinishedRun| run.figures.bottleneck.clone().unwrap_or_default().headline;
+        let _ = writeln!(html, "<div>{}</div>", escaped(&verdict(headline.best)));
+        if let Some(run) = headline.next_higher {
+            let why = format!("{}: {}. {}", run.case.name_or(""), run.troubles().join("; "), verdict(run));
+            let _ = writeln!(html, "<div>{}</div>", escaped(&why));
+        }
+        html.push_str("</div>\n");
     }
 }
 

@@ -50,6 +50,7 @@ impl PayloadFile {
         SizeRange {
             min: self.value_lengths(has_identity_prefix).min().unwrap_or(0),
             max: self.value_lengths(has_identity_prefix).max().unwrap_or(0),
+            is_ambiguous: false,
         }
     }
 
@@ -103,10 +104,20 @@ fn non_blank_lines(mut bytes: Vec<u8>) -> Result<Vec<Vec<u8>>> {
         bytes = text.into_bytes();
     }
     ensure!(!bytes.contains(&0), "it is not text; for binary values, name a folder with one in each file");
-    let lines = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).split(|byte| b"\r\n".contains(byte));
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    ensure!(
+        !begins_with_json_of_several_lines(text.trim_ascii_start()),
+        "its JSON spans several lines, but each line is one value; convert it with `jq -c .`, or an array with `jq -c '.[]'`"
+    );
+    let lines = text.split(|byte| b"\r\n".contains(byte));
     let lines = lines.filter(|line| !line.trim_ascii().is_empty());
     ensure!(lines.clone().nth(LINES_MAX).is_none(), "it has more than {LINES_MAX} lines; give a sample");
     Ok(lines.map(<[u8]>::to_vec).collect())
+}
+
+fn begins_with_json_of_several_lines(text: &[u8]) -> bool {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<serde::de::IgnoredAny>();
+    values.next().is_some_and(|first| first.is_ok()) && text[..values.byte_offset()].contains(&b'\n')
 }
 
 impl fmt::Debug for PayloadFile {

@@ -78,3 +78,18 @@ fn a_file_has_a_value_on_each_line_and_a_folder_one_in_each_file() {
     std::fs::write(folder.path().join("c"), "1\n".repeat(1_000_001)).unwrap();
     assert!(parse(&format!("--payload-file {path}/c")).unwrap_err().to_string().contains("give a sample"));
 }
+
+#[test]
+fn json_over_several_lines_is_refused_and_json_lines_are_not() {
+    let read = |text: &str| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        file.path().to_str().unwrap().parse::<PayloadFile>().map(|it| it.value_count())
+    };
+    for pretty in ["[\n  {\"a\": 1},\n  {\"a\": 2}\n]\n", "\u{feff}\r\n{\r\n \"a\": 1\r\n}\r\n{\r\n \"a\": 2\r\n}"] {
+        assert!(read(pretty).unwrap_err().contains("jq -c"), "{pretty}");
+    }
+    for lines in ["{\"a\": 1}\n{\"a\": 2}\n", "[INFO] one\n[INFO] two\n", "1\n2\n"] {
+        assert_eq!(read(lines), Ok(2), "{lines}");
+    }
+}

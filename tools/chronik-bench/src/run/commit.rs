@@ -20,7 +20,7 @@ use crate::bottleneck::Observer;
 use crate::client::Plan;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
-use crate::group::{self, Connections, SESSION_TIMEOUT_MS_MAX};
+use crate::group::{self, Connections, Coordinators, SESSION_TIMEOUT_MS_MAX};
 use crate::load::{Load, Step, Window};
 use crate::sys;
 use crate::topic::Topics;
@@ -59,8 +59,7 @@ struct Committers<'a> {
     slots: Vec<CommitSlot>,
     /// Indexes of the slots without an outstanding commit.
     idle: Vec<usize>,
-    /// Connections for looking up coordinators.
-    connections: Connections,
+    coordinators: Coordinators,
 }
 
 /// Commits offsets until the configured duration or number of commits is reached.
@@ -96,10 +95,10 @@ impl<'a> Committers<'a> {
     /// Creates the groups, each with one member. The members join concurrently, one per slot.
     fn join(plan: &'a Plan) -> Result<Self> {
         let options = &plan.options;
-        let mut connections = Connections::new(&plan.options);
+        let mut coordinators = Coordinators::connect(options)?;
         let group = |number| {
             let member = Member::new(&format!("{}-{:x}-{number}", options.topic, plan.run));
-            let coordinator = group::find_coordinator(&member, options, &mut connections)?;
+            let coordinator = coordinators.find(&member)?;
             Ok(Group { member, coordinator })
         };
         let mut groups = (0..options.groups()).map(group).collect::<Result<Vec<_>>>()?;
@@ -122,7 +121,7 @@ impl<'a> Committers<'a> {
             each(|_, wire, _| group::receive_sync(wire).map(drop))?;
         }
         let idle = (0..slots.len()).collect();
-        Ok(Self { plan, groups, slots, idle, connections })
+        Ok(Self { plan, groups, slots, idle, coordinators })
     }
 
     /// Runs the load. Returns the time at which the last commit was sent.
@@ -212,7 +211,10 @@ impl<'a> Committers<'a> {
                 Err(_) => slot.connections.close(&slot.last_coordinator),
             }
             thread::sleep(RETRY);
-            group.coordinator = group::find_coordinator(&group.member, options, &mut self.connections)?;
+            crate::interrupt::check()?;
+            if let Some(coordinator) = self.coordinators.find_again(&group.member) {
+                group.coordinator = coordinator;
+            }
             outcome = slot.send(&self.plan.topics, group, due_ns).and_then(|()| slot.receive());
         }
     }

@@ -15,10 +15,11 @@ use crate::client::Plan;
 use crate::client::consumer::{self, Assignment, Consumer, Group};
 use crate::clock::now_ns;
 use crate::figures::{Counts, SharedRecorder};
+use crate::group::Coordinators;
 use crate::load::Window;
 use crate::payload::Identity;
 use crate::traffic::Traffic;
-use crate::{group, interrupt, wait};
+use crate::{interrupt, wait};
 
 /// Once sending has finished, the missing records count as lost if none arrives for `--timeout` plus this time. A
 /// consumer may need that long to give up on a frozen leader, or to wait out a quota's pause.
@@ -73,7 +74,7 @@ impl Receivers {
         for number in 0..group_count {
             let group = Arc::new(Group::new(format!("{}-{:x}-{number}", options.topic, plan.run), start_offsets));
             let assignments = if options.has_consuming_groups() {
-                group::create(&group.name, plan, start_offsets)?;
+                Coordinators::connect(options)?.create_group(&group.name, &plan.topics, start_offsets)?;
                 receivers.groups.push(group.clone());
                 (0..options.consumers).map(|_| Assignment::ByGroup(group.clone())).collect()
             } else {
@@ -159,7 +160,8 @@ impl Receivers {
 impl Drop for Receivers {
     fn drop(&mut self) {
         self.stop();
-        let delete = |it: &Arc<Group>| group::delete(&it.name, &self.shared.plan.options).context(it.name.clone());
+        let options = &self.shared.plan.options;
+        let delete = |it: &Arc<Group>| Coordinators::connect(options)?.delete_group(&it.name).context(it.name.clone());
         if let Err(error) = self.groups.iter().try_for_each(delete) {
             eprintln!("chronik-bench: the run's groups stay until they expire: {error:#}");
         }

@@ -17,7 +17,7 @@ use crate::client::Plan;
 use crate::client::connect;
 use crate::clock::now_ns;
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
-use crate::group::{self, Connections, SESSION_TIMEOUT_MS_MAX};
+use crate::group::{self, Coordinators, SESSION_TIMEOUT_MS_MAX};
 use crate::interrupt;
 use crate::load::{Load, Step, Window};
 use crate::topic::Topics;
@@ -26,7 +26,7 @@ use crate::topic::Topics;
 pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     let options = &plan.options;
     let group_id = format!("{}-{:x}", options.topic, plan.run);
-    let coordinator = group::find_coordinator(&Member::new(&group_id), options, &mut Connections::new(options))?;
+    let coordinator = Coordinators::connect(options)?.find(&Member::new(&group_id))?;
     let mut members = Vec::new();
     for _ in 0..options.concurrency() {
         members.push((Member::new(&group_id), connect(&coordinator, &options.login())?));

@@ -186,7 +186,7 @@ fn a_run_that_counts_records_fails_when_the_brokers_stay_away() {
     let fails = |arguments: &str| {
         let cluster = Cluster::new(1, 1);
         let options = cluster.options(&format!("--warm-up 0s --records 1000000000 --timeout 300ms {arguments}"));
-        let topics = topic::prepare(&options, &mut Vec::new()).unwrap();
+        let topics = topic::prepare(&options, &mut topic::CreatedTopics::new()).unwrap();
         let plan = Arc::new(Plan::new(&effective_options(&options, &topics), topics));
         let sender = Sender::connect(&plan, 0).unwrap();
         cluster.mock.broker_down(1).unwrap();

@@ -25,6 +25,9 @@ pub(crate) struct SearchResult {
     /// pass.
     #[serde(rename = "noisy_steps")]
     pub spurious_failures: usize,
+    /// The number of runs above the answer that passed, although their rate did not pass when it was repeated.
+    #[serde(rename = "lucky_steps")]
+    pub spurious_passes: usize,
     /// Whether the search has finished. False if it has run out of steps, or was interrupted.
     pub is_complete: bool,
     /// The lowest rate at which a run of the search has failed, of those above the highest passing rate.
@@ -47,6 +50,7 @@ impl SearchResult {
         let rate = search.highest_passed_rate();
         let (mut passed, mut failed): (Vec<&FinishedRun>, Vec<&FinishedRun>) =
             steps.iter().partition(|run| run.troubles().is_empty());
+        let spurious_passes = passed.iter().filter(|run| run.offered_per_s > rate).count();
         passed.retain(|run| run.offered_per_s == rate);
         let spurious_failures = failed.iter().filter(|run| run.offered_per_s <= rate).count();
         failed.retain(|run| run.offered_per_s > rate);
@@ -54,20 +58,18 @@ impl SearchResult {
         let median = |figure: fn(&Figures) -> Option<f64>| {
             Spread::of(passed.iter().filter_map(|run| figure(&run.figures))).map(|spread| spread.median)
         };
-        // The throughput is computed as the rate times the size of a record. The measured throughput can be too high,
-        // because records that were delayed in the warm-up are answered in the measured time.
-        let mb_per_record = median(|figures| Some(figures.mb_per_s / figures.msgs_per_s));
         let verdicts = failed.iter().filter_map(|run| run.offered_per_s.zip(run.figures.bottleneck.clone()));
         let (bottleneck_rate, bottleneck) = verdicts.min_by_key(|(_, verdict)| verdict.cause.is_none()).unzip();
         Self {
             case: case.clone(),
             max_p99_ms,
             rate,
-            mb_per_s: rate.zip(mb_per_record).map(|(rate, mb)| rate * mb),
+            mb_per_s: median(|figures| Some(figures.mb_per_s)),
             p50_ms: median(|figures| figures.p50_ms),
             p99_ms: median(|figures| figures.p99_ms),
             steps: steps.len(),
             spurious_failures,
+            spurious_passes,
             is_complete: search.next_rate().is_none(),
             failed_rate: failed.first().and_then(|run| run.offered_per_s),
             failed_because: failed.first().map(|run| run.troubles()).unwrap_or_default(),
@@ -79,9 +81,11 @@ impl SearchResult {
     pub(crate) fn headline(&self) -> String {
         let name = self.case.name_or("Answer");
         let limit = format!("with a p99 of at most {} ms", self.max_p99_ms);
-        match self.rate {
-            Some(rate) => format!("{name}: {} records/s is the highest rate that passed {limit}", format_figure(rate)),
-            None => format!("{name}: no rate passed {limit}"),
+        let passed = if self.spurious_passes > 0 { "passed reliably" } else { "passed" };
+        let so_far = if self.is_complete { "" } else { " so far" };
+        match self.rate.map(format_figure) {
+            Some(rate) => format!("{name}: {rate} records/s is the highest rate{so_far} that {passed} {limit}"),
+            None => format!("{name}: no rate{so_far} {passed} {limit}"),
         }
     }
 
@@ -99,9 +103,13 @@ impl SearchResult {
         });
         if self.spurious_failures > 0 {
             details.push(format!(
-                "{} at or below the answer failed, but passed twice when repeated. Confirm the rate with a long run.",
+                "{} at or below the answer failed. Confirm the rate with a long run.",
                 units::count(self.spurious_failures, "step")
             ));
+        }
+        if self.spurious_passes > 0 {
+            let steps = units::count(self.spurious_passes, "step");
+            details.push(format!("{steps} passed at a rate that failed in other steps, and does not count."));
         }
         if !self.is_complete {
             details.push(format!(

@@ -1,7 +1,9 @@
 //! Chooses the rates of a search: up or down until a passing and a failing rate are known, then between the two.
 //!
-//! Invariants: pure. No single step decides the answer: a rate is given up after two failed steps, and is the final
-//!   answer after two passed ones.
+//! Invariants: pure. No single step decides the answer: it takes two of a rate's last three steps, the last among them,
+//!   to give the rate up or to confirm it. A search is complete only if the next higher rate has failed after the answer
+//!   was confirmed.
+//! Why a failure is never final: a stall or a cold cluster fails several steps in a row.
 //! Not here: what passing means (`record`), the limit on the number of steps (`sweep`).
 
 use std::time::Duration;
@@ -15,9 +17,6 @@ const RATE_MAX: f64 = 1e9;
 const STEP_RECORDS_MIN: f64 = 100.0;
 /// The search ends when the lowest failing rate is at most this many times the highest passing rate.
 const FINAL_RATE_RATIO_MAX: f64 = 1.05;
-/// How many steps at one rate must have the same outcome before the search trusts it. A rate is given up after this
-/// many failures, and is the final result only after this many passes.
-const CONFIRMING_STEPS: usize = 2;
 /// The multiples of the highest passing rate at which a finished search makes extra runs, if none of its runs has
 /// revealed a bottleneck. Just above the passing rate, often no resource is saturated yet.
 const OVERLOAD_RATE_FACTORS: [f64; 2] = [2.0, 4.0];
@@ -27,6 +26,16 @@ pub(super) struct RateSearch {
     rate_min: f64,
     /// The rate of each step, and whether it has passed.
     rates_and_outcomes: Vec<(f64, bool)>,
+}
+
+/// What the steps at one rate have shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    PassedOnce,
+    Passed,
+    Failed,
+    /// The only step has failed, or the last one contradicts those before it.
+    Undecided,
 }
 
 impl RateSearch {
@@ -41,25 +50,29 @@ impl RateSearch {
 
     /// Returns the rate of the next step, or `None` if the search is complete.
     pub(super) fn next_rate(&self) -> Option<f64> {
-        let Some(&(last, _)) = self.rates_and_outcomes.last() else { return Some(self.start_rate) };
-        let is_overload = self.lowest_failed_rate().is_some_and(|failed| last > failed);
-        if self.count_steps(last, false) > 0 && !self.is_outcome_confirmed(last) && !is_overload {
-            return Some(last);
-        }
-        // The rate is doubled or halved while it is near the start rate, and changes by a factor of 4 further away,
-        // because the user's `--rate` is often close to the result.
-        let stride = if (0.4..2.5).contains(&(last / self.start_rate)) { 2.0 } else { 4.0 };
-        match (self.highest_passed_rate(), self.lowest_failed_rate()) {
-            (None, _) => {
-                let lowest = self.tried_rates().fold(last, f64::min);
-                (lowest > self.rate_min).then(|| round_to_three_digits(lowest / stride).max(self.rate_min))
+        let passed = self.highest_passed_rate();
+        let above = self.tried_rates().filter(|rate| Some(*rate) > passed).reduce(f64::min);
+        match (passed, above) {
+            (None, None) => Some(self.start_rate),
+            (_, Some(above)) if self.standing(above) == Standing::Undecided => Some(above),
+            (None, Some(failed)) => {
+                (failed > self.rate_min).then(|| round_to_three_digits(failed / self.stride(failed)).max(self.rate_min))
             }
-            (Some(passed), None) if passed < RATE_MAX => Some(round_to_three_digits(passed * stride).min(RATE_MAX)),
+            (Some(passed), None) if passed < RATE_MAX => {
+                Some(round_to_three_digits(passed * self.stride(passed)).min(RATE_MAX))
+            }
             (Some(passed), Some(failed)) if failed > passed * FINAL_RATE_RATIO_MAX => {
                 Some(round_to_three_digits((passed * failed).sqrt()))
             }
-            (Some(passed), _) => (!self.is_outcome_confirmed(passed)).then_some(passed),
+            (Some(passed), _) if self.standing(passed) == Standing::PassedOnce => Some(passed),
+            (Some(passed), failed) => failed.filter(|failed| self.last_step_at(*failed) < self.last_step_at(passed)),
         }
+    }
+
+    /// The factor by which the search leaves `rate`. It is smaller near the start rate, because the user's `--rate` is
+    /// often close to the result.
+    fn stride(&self, rate: f64) -> f64 {
+        if (0.4..2.5).contains(&(rate / self.start_rate)) { 2.0 } else { 4.0 }
     }
 
     /// Returns the rate for an extra run that overloads the brokers in order to reveal the bottleneck: the first of
@@ -71,24 +84,23 @@ impl RateSearch {
         rates.into_iter().find(|rate| *rate > highest_tried * FINAL_RATE_RATIO_MAX)
     }
 
-    /// Returns the highest rate at which most steps have passed, and which is below every rate that has failed twice.
     pub(super) fn highest_passed_rate(&self) -> Option<f64> {
-        let failed = self.lowest_failed_rate().unwrap_or(f64::INFINITY);
-        self.tried_rates()
-            .filter(|rate| *rate < failed && self.count_steps(*rate, true) > self.count_steps(*rate, false))
-            .reduce(f64::max)
+        let has_passed = |rate: &f64| matches!(self.standing(*rate), Standing::PassedOnce | Standing::Passed);
+        self.tried_rates().filter(has_passed).reduce(f64::max)
     }
 
-    fn lowest_failed_rate(&self) -> Option<f64> {
-        self.tried_rates().filter(|rate| self.count_steps(*rate, false) >= CONFIRMING_STEPS).reduce(f64::min)
+    fn standing(&self, rate: f64) -> Standing {
+        let newest_first = self.rates_and_outcomes.iter().rev().filter(|(tried, _)| *tried == rate);
+        match Vec::from_iter(newest_first.map(|(_, has_passed)| *has_passed))[..] {
+            [true] => Standing::PassedOnce,
+            [true, true, ..] | [true, false, true, ..] => Standing::Passed,
+            [false, false, ..] | [false, true, false, ..] => Standing::Failed,
+            _ => Standing::Undecided,
+        }
     }
 
-    fn is_outcome_confirmed(&self, rate: f64) -> bool {
-        self.count_steps(rate, true).max(self.count_steps(rate, false)) >= CONFIRMING_STEPS
-    }
-
-    fn count_steps(&self, rate: f64, has_passed: bool) -> usize {
-        self.rates_and_outcomes.iter().filter(|step| **step == (rate, has_passed)).count()
+    fn last_step_at(&self, rate: f64) -> Option<usize> {
+        self.rates_and_outcomes.iter().rposition(|(tried, _)| *tried == rate)
     }
 
     fn tried_rates(&self) -> impl Iterator<Item = f64> {
@@ -106,44 +118,54 @@ fn round_to_three_digits(rate: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Runs a search against simulated brokers that pass every rate up to `limit`. Only the step with the index `noisy`
-    /// has the opposite outcome.
-    fn searched(limit: f64, noisy: Option<usize>) -> RateSearch {
+    /// Runs a search against simulated brokers that pass every rate up to `limit`. The steps with the indexes `noisy`
+    /// have the opposite outcome.
+    fn searched(limit: f64, noisy: &[usize]) -> RateSearch {
         let mut search = RateSearch::new(None, Duration::from_secs(10));
         while let Some(rate) = search.next_rate() {
-            search.record_step(rate, (rate <= limit) != (noisy == Some(search.rates_and_outcomes.len())));
-            assert!(search.rates_and_outcomes.len() < 50, "{:?}", search.rates_and_outcomes);
+            search.record_step(rate, (rate <= limit) != noisy.contains(&search.rates_and_outcomes.len()));
+            assert!(search.rates_and_outcomes.len() < 60, "{:?}", search.rates_and_outcomes);
         }
         search
+    }
+
+    fn is_found(search: &RateSearch, limit: f64) -> bool {
+        search.highest_passed_rate().is_some_and(|found| found <= limit && found * FINAL_RATE_RATIO_MAX >= limit)
     }
 
     #[test]
     fn the_limit_is_found_whichever_step_is_noisy() {
         for limit in [12.0, 777.0, 10_000.0, 41_000.0, 333_333.0, 7e6] {
-            assert!(searched(limit, None).rates_and_outcomes.len() <= 24, "{limit}");
+            assert!(searched(limit, &[]).rates_and_outcomes.len() <= 24, "{limit}");
             for noisy in 0..25 {
-                let found = searched(limit, Some(noisy)).highest_passed_rate().unwrap();
-                assert!(found <= limit && found * FINAL_RATE_RATIO_MAX >= limit, "{found} for {limit}, step {noisy}");
+                assert!(is_found(&searched(limit, &[noisy]), limit), "{limit}, step {noisy}");
             }
         }
     }
 
     #[test]
-    fn two_overloads_follow_a_search_and_leave_its_answer() {
-        let mut search = searched(19_900.0, None);
-        let answer = search.highest_passed_rate().unwrap();
-        for (times, has_passed) in [(2.0, true), (4.0, false)] {
-            assert_eq!(search.next_overload_rate(), Some(answer * times));
-            search.record_step(answer * times, has_passed);
-            assert_eq!((search.next_rate(), search.highest_passed_rate()), (None, Some(answer)));
+    fn a_cluster_that_is_cold_at_first_does_not_cap_the_answer() {
+        for cold_steps in 2..=6 {
+            assert!(is_found(&searched(41_000.0, &Vec::from_iter(0..cold_steps)), 41_000.0), "{cold_steps}");
         }
-        assert_eq!(search.next_overload_rate(), None);
+    }
+
+    #[test]
+    fn an_overload_that_fails_leaves_the_answer_and_one_that_passes_reopens_the_search() {
+        let mut search = searched(19_900.0, &[]);
+        let answer = search.highest_passed_rate().unwrap();
+        assert_eq!(search.next_overload_rate(), Some(answer * 2.0));
+        search.record_step(answer * 2.0, false);
+        assert_eq!((search.next_rate(), search.highest_passed_rate()), (None, Some(answer)));
+        assert_eq!(search.next_overload_rate(), Some(answer * 4.0));
+        search.record_step(answer * 4.0, true);
+        assert!(search.next_rate() > Some(answer * 4.0));
     }
 
     #[test]
     fn a_search_ends_if_every_rate_fails_or_passes() {
-        let hopeless = searched(0.0, None);
-        assert_eq!((hopeless.highest_passed_rate(), hopeless.lowest_failed_rate()), (None, Some(10.0)));
-        assert_eq!(searched(f64::MAX, None).highest_passed_rate(), Some(RATE_MAX));
+        let hopeless = searched(0.0, &[]);
+        assert_eq!((hopeless.highest_passed_rate(), hopeless.tried_rates().last()), (None, Some(10.0)));
+        assert_eq!(searched(f64::MAX, &[]).highest_passed_rate(), Some(RATE_MAX));
     }
 }

@@ -1,5 +1,7 @@
 //! Tests of a sweep's order and descriptions, and a whole sweep against librdkafka's mock clusters.
 
+mod agreement;
+
 use std::fs;
 
 use rdkafka::mocking::MockCluster;

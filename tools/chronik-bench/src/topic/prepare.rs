@@ -1,7 +1,7 @@
 //! Creates the topics of a run, or checks that they are as the flags say, and deletes them on request.
 //!
 //! Invariants: a topic that exists is never changed, because it may be an application's. A run that wants other settings
-//!   is refused.
+//!   is refused. Only a topic that the run has created is purged.
 //! Why auto-creation: some brokers (librdkafka's mock cluster) cannot create topics by request, but create them when a
 //!   client first asks for them.
 
@@ -9,28 +9,35 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
+use extensions::DELETED_TAG;
 use kafka_client::requests::{self, topic_name};
 use kafka_client::wire::{Wire, address, error_name};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
+use uuid::Uuid;
 
 use super::{OffsetKind, Topics, lookup, metadata, offsets};
 use crate::client::{bootstrap, connect, explain};
 use crate::options::{Mode, Options, PARTITIONS_DEFAULT, Pair, TOPIC_DEFAULT};
 use crate::{interrupt, wait};
 
-/// The highest version of CreateTopics that is sent. It must be at least 4, from which on the broker can choose the
-/// replication factor.
-const CREATE_TOPICS_VERSION_MAX: i16 = 5;
+/// The highest version of CreateTopics that is sent. It is the first one that returns the topic's id.
+const CREATE_TOPICS_VERSION_MAX: i16 = 7;
 /// The highest version of DeleteTopics that is sent. It is the last one that lists topics by name alone.
 const DELETE_TOPICS_VERSION_MAX: i16 = 5;
+/// The first version of DeleteTopics that takes ids.
+const PURGE_VERSION: i16 = 6;
 const DESCRIBE_CONFIGS_VERSION_MAX: i16 = 4;
 const TOPIC_RESOURCE_TYPE: i8 = 2;
 const MISMATCH_ADVICE: &str = "use another --topic, or --delete-topic on the run before";
 
+/// The ids of the topics that a run has created, by name. An id is nil if the broker has named none.
+pub(crate) type CreatedTopics = BTreeMap<String, Uuid>;
+
 /// Creates the run's missing topics, checks the existing ones, and returns once every partition has a leader that
-/// serves it. The names of the topics that it creates are added to `created_topics`, even if it fails later.
-pub(crate) fn prepare(options: &Options, created_topics: &mut Vec<String>) -> Result<Topics> {
+/// serves it. The topics that it creates are added to `created_topics`, even if it fails later.
+pub(crate) fn prepare(options: &Options, created_topics: &mut CreatedTopics) -> Result<Topics> {
     let names = options.topic_names();
     let mut wire = bootstrap(options)?;
     let missing = missing_topics(&mut wire, &names).map_err(|error| explain(error, options))?;
@@ -42,15 +49,15 @@ pub(crate) fn prepare(options: &Options, created_topics: &mut Vec<String>) -> Re
     }
     for name in missing.into_iter().filter(|_| !auto_create) {
         interrupt::check()?;
-        if create(&mut wire, &name, options)? {
-            created_topics.push(name);
+        if let Some(id) = create(&mut wire, &name, options)? {
+            created_topics.insert(name, id);
         }
     }
     let topics = wait::until(&format!("topic {} has partitions without a leader", options.topic), || {
         Ok(lookup(&mut wire, &names, auto_create)?.filter(Topics::all_have_leaders))
     })?;
     check_partitions_and_replicas(&topics, options)?;
-    for name in names.iter().filter(|name| !created_topics.contains(name) && !options.topic_config.is_empty()) {
+    for name in names.iter().filter(|name| !created_topics.contains_key(*name) && !options.topic_config.is_empty()) {
         check_configs(&mut wire, name, &options.topic_config)?;
     }
     // An audit needs topics without compaction. Only a run with keys is checked, because a compacted topic would refuse
@@ -93,16 +100,16 @@ fn confirm_deletion(existing: &[&String], options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Creates the topic. Returns false if another client has just created it.
-fn create(wire: &mut Wire, name: &str, options: &Options) -> Result<bool> {
+/// Creates the topic. Returns its id, or `None` if another client has just created it.
+fn create(wire: &mut Wire, name: &str, options: &Options) -> Result<Option<Uuid>> {
     let configs = Vec::from_iter(options.topic_config.iter().map(|pair| (&*pair.name, &*pair.value)));
     let partitions = options.partitions.unwrap_or(PARTITIONS_DEFAULT);
     let request = requests::create_topic(name, partitions, options.replication_factor, &configs);
     wait::until(&format!("cannot create topic {name}: the cluster has no controller"), || {
         let result = kafka_client::cluster::only(wire.call(&request, CREATE_TOPICS_VERSION_MAX)?.topics)?;
         match ResponseError::try_from_code(result.error_code) {
-            None => Ok(Some(true)),
-            Some(ResponseError::TopicAlreadyExists) => Ok(Some(false)),
+            None => Ok(Some(Some(result.topic_id))),
+            Some(ResponseError::TopicAlreadyExists) => Ok(Some(None)),
             Some(ResponseError::NotController) => reconnect_to_controller(wire, options).map(|()| None),
             Some(error) => bail!("cannot create topic {name}: {error} {}", result.error_message.unwrap_or_default()),
         }
@@ -162,6 +169,19 @@ pub(crate) fn delete(options: &Options, names: &[String]) -> Result<()> {
     wait::until(&format!("topic {first} is still there after its deletion"), || {
         Ok((interrupt::is_requested() || missing_topics(&mut wire, names)?.len() == names.len()).then_some(()))
     })
+}
+
+/// Frees the space of deleted topics at once. Chronik would keep each for an hour, so that it can be undeleted. Kafka
+/// ignores the tagged field, and knows no topic with that id any more.
+pub(crate) fn purge(options: &Options, deleted: &CreatedTopics) -> Result<()> {
+    let mut wire = bootstrap(options)?;
+    for id in deleted.values().filter(|id| !id.is_nil()) {
+        let request = requests::delete_topic_by_id(*id).with_unknown_tagged_field(DELETED_TAG, Bytes::new());
+        let result = kafka_client::cluster::only(wire.call(&request, PURGE_VERSION)?.responses)?;
+        let is_gone = [0, ResponseError::UnknownTopicId.code()].contains(&result.error_code);
+        ensure!(is_gone, "{}", error_name(result.error_code));
+    }
+    Ok(())
 }
 
 /// Replaces `wire` with a connection to the controller. Keeps it if the metadata names no controller.

@@ -12,8 +12,8 @@ use serde_json::Value;
 use crate::BENCH;
 
 /// Starts a broker with TLS, SASL and ACLs. Its SASL sessions expire after 1.5 s, and the user `guest` has no rights.
-fn start(folder: &Path, secrets: &Secrets) -> Result<Cluster> {
-    let port = crate::free_ports(28_000, 1);
+fn start(folder: &Path, secrets: &Secrets, first_port: u16) -> Result<Cluster> {
+    let port = crate::free_ports(first_port, 1);
     let own = vec![format!("listeners=SASL_SSL://127.0.0.1:{port}"), "connections.max.reauth.ms=1500".to_owned()];
     let acls = vec![AUTHORIZER.to_owned(), format!("super.users=User:{USER}")];
     secrets.write("users", &format!("{USER}:{0}\nguest:{0}\n", secrets.password))?;
@@ -25,7 +25,7 @@ fn start(folder: &Path, secrets: &Secrets) -> Result<Cluster> {
 fn all_clients_log_in_outlast_their_sessions_and_explain_refusals() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let secrets = Secrets::create(folder.path()).unwrap();
-    let cluster = start(folder.path(), &secrets).unwrap();
+    let cluster = start(folder.path(), &secrets, 28_000).unwrap();
     let bench = |properties: &str, arguments: &str| {
         let servers = format!("bootstrap.servers = SASL_SSL://{}, \n", cluster.bootstrap());
         let file = secrets.write("client.properties", &(servers + properties)).unwrap();
@@ -60,4 +60,24 @@ fn all_clients_log_in_outlast_their_sessions_and_explain_refusals() {
         let (code, _, report) = bench(&properties, "");
         assert!(code == Some(2) && report.contains(remedy), "{remedy}: {report}");
     }
+}
+
+#[test]
+fn each_target_can_have_its_own_login() {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let secrets = Secrets::create(folder.path()).unwrap();
+    let cluster = start(folder.path(), &secrets, 28_050).unwrap();
+    let good = secrets.write("good.properties", &secrets.for_java("SASL_SSL")).unwrap();
+    let guest = secrets.write("guest.properties", &secrets.for_java("SASL_SSL").replace(USER, "guest")).unwrap();
+    let bench = |logins: String| {
+        let line = format!(
+            "--target a={0} --target b={0} --client raw --records 5 --warm-up 0s {logins}",
+            cluster.bootstrap()
+        );
+        String::from_utf8(Command::new(BENCH).args(line.split(' ')).output().unwrap().stderr).unwrap()
+    };
+    let report = bench(format!("--command-config {guest} --target-config a={good}"));
+    assert!(report.contains("chronik-bench: b: ") && report.contains("needs ACLs"), "{report}");
+    assert!(!bench(format!("--target-config a={good} --target-config b={good}")).contains("needs ACLs"));
+    assert!(bench(format!("--target-config c={good}")).contains("no --target has that name"));
 }

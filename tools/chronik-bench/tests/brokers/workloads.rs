@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
+use extensions::DELETED_TAG;
+use extensions::deleted::DeletedTopic;
 use harness::broker::Options;
 use harness::cluster::Cluster;
 use harness::requests;
@@ -41,6 +43,18 @@ impl Rig {
 
     fn run(&self, arguments: &str) -> Result<Vec<Value>, String> {
         outcome(self.start(arguments))
+    }
+
+    /// The topics that can be undeleted, and so still have their space.
+    fn deleted_topics(&self) -> Vec<String> {
+        let mut wire = Wire::greet(&self.cluster.bootstrap(), "test").expect("the rig works");
+        let response = wire.call(&requests::describe_cluster_extension(DELETED_TAG, Vec::new()), 0);
+        let list = &response.expect("the rig works").unknown_tagged_fields[&DELETED_TAG];
+        serde_json::from_slice::<Vec<DeletedTopic>>(list)
+            .expect("the rig works")
+            .into_iter()
+            .map(|it| it.name)
+            .collect()
     }
 
     fn topics(&self) -> Vec<String> {
@@ -84,7 +98,7 @@ fn each_group_gets_every_record_of_a_workload_and_nothing_is_left_behind() {
         assert!(run["traffic"]["commits"].as_u64() >= Some(4), "{client}");
         assert_eq!(run["traffic"]["session_fetches"] != 0, has_sessions, "{client}");
     }
-    assert_eq!(rig.topics(), [""; 0]);
+    assert_eq!([rig.topics(), rig.deleted_topics()].concat(), [""; 0]);
     let mut wire = Wire::greet(&rig.cluster.bootstrap(), "test").unwrap();
     assert_eq!(wire.call(&ListGroupsRequest::default(), 3).unwrap().groups, []);
 }
@@ -118,6 +132,8 @@ fn a_topic_has_the_settings_of_the_report_or_the_run_is_refused() {
     assert_eq!(bench.wait_with_output().unwrap().stdout.lines().count(), 1);
     assert!(std::fs::read_to_string(rig.folder.path().join("page.html")).unwrap().contains("interrupted"));
     assert_eq!(rig.topics(), ["kept"]);
+    rig.run("--topic kept --records 10 --delete-topic").unwrap();
+    assert_eq!(rig.deleted_topics(), ["kept"], "only a topic that the run has created is purged");
 }
 
 #[test]
@@ -129,4 +145,19 @@ fn java_like_clients_lose_and_repeat_nothing_when_a_broker_is_killed() {
     rig.cluster.brokers[1].kill_if_running();
     let run = &outcome(bench).unwrap()[0];
     assert_eq!([&run["latencies"], &run["audit"]["read"], &run["config"]["replication_factor"]], [2700, 900, 3]);
+}
+
+#[test]
+fn a_broker_that_stands_still_is_seen_in_the_tail_of_a_run_that_keeps_its_rate() {
+    let rig = Rig::new(28_400, 1);
+    let mut bench = rig.start("--client raw --rate 200 --duration 4s");
+    await_line(&mut bench, "measured");
+    let broker = Pid::from_raw(rig.cluster.brokers[0].pid().unwrap() as i32).unwrap();
+    kill_process(broker, Signal::STOP).unwrap();
+    await_line(&mut bench, "measured");
+    kill_process(broker, Signal::CONT).unwrap();
+    let run = &outcome(bench).unwrap()[0];
+    let verdict = &run["bottleneck"];
+    assert!(run["msgs_per_s"].as_f64() <= Some(200.0) && !verdict.to_string().contains("no long tail"), "{verdict}");
+    assert!(verdict["cause"] != "drive" && verdict["cause"] != "follower", "{verdict}");
 }

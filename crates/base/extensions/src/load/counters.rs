@@ -20,6 +20,8 @@ pub struct Counters {
     pub processors: Option<ProcessorTimes>,
     /// The cgroup's limit on the broker's processor time; `None` if there is no limit.
     pub cpu_quota: Option<CpuQuota>,
+    /// How late a thread that only sleeps has woken up, each time. The thread runs while clients read these counters.
+    pub pauses: Option<Times>,
     /// The counters of each shard, indexed by its number.
     pub shards: Vec<Shard>,
     /// The latencies of produce requests and flushes, summed over all shards, with histogram buckets.
@@ -72,7 +74,8 @@ pub struct CpuQuota {
 pub struct Shard {
     /// The processor time of the shard's thread.
     pub cpu_ns: u64,
-    /// `cpu_ns` without the time spent busy-polling for events (`--spin-us`).
+    /// `cpu_ns` without the time spent busy-polling for events (`--spin-us`), and with that for which other threads have
+    /// recompressed the shard's batches.
     pub working_ns: u64,
     /// The time for which the thread could have run, but waited for a processor.
     pub waiting_ns: Option<u64>,

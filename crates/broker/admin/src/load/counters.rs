@@ -15,7 +15,7 @@ use crate::{Shared, lock};
 /// The unit of the times in /proc/stat (USER_HZ), which is the same on all supported architectures.
 const PROC_STAT_TICK_NS: u64 = 10_000_000;
 
-pub(super) fn read_all(shared: &Shared, process_id: &str) -> Counters {
+pub(super) fn read_all(shared: &Shared, process_id: &str, pauses: Option<Times>) -> Counters {
     let shards = &shared.metrics.shards;
     let mut followers = BTreeMap::<i32, FollowerCounters>::new();
     for (broker, link) in shards.iter().flat_map(|shard| shard.links.iter()) {
@@ -34,6 +34,7 @@ pub(super) fn read_all(shared: &Shared, process_id: &str) -> Counters {
         machine_id: machine_id(),
         clock_ns: Rt::Ring.now().0,
         process_cpu_ns: metrics::process_cpu_time().map(as_ns),
+        pauses,
         shards: shards.iter().map(|shard| read_shard(shard)).collect(),
         processors: std::fs::read_to_string("/proc/stat")
             .ok()
@@ -59,7 +60,7 @@ pub(super) fn read_all(shared: &Shared, process_id: &str) -> Counters {
 
 pub(super) fn read_shard(shard: &ShardMetrics) -> Shard {
     Shard {
-        working_ns: as_ns(shard.cpu.working_time()),
+        working_ns: as_ns(shard.cpu.working_time()) + shard.recompressing_ns.get(),
         cpu_ns: as_ns(shard.cpu.read()),
         waiting_ns: shard.cpu.run_queue_wait_time().map(as_ns),
         produced_bytes: shard.produce_bytes.get(),

@@ -10,8 +10,10 @@
 //! zstd window. In the worst case, the usual batch needs 16 MiB and the large one 68 MiB.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use metrics::ShardMetrics;
 use model::Monotonic;
 use records::batch::{
     self, BatchHeader, Checked, Compression, HEADER_BYTES, Produced, ProducedError, ProducedLimits, RecordCheck,
@@ -31,6 +33,7 @@ pub(crate) struct BatchChecks {
     decoder: Cell<Decoder>,
     /// The permit to check a large batch or to recompress a batch. Both use a lot of memory.
     large: Budget,
+    metrics: Arc<ShardMetrics>,
 }
 
 /// The time for which the checks of one request may go on without a pause.
@@ -73,8 +76,8 @@ impl<'a> TimeSlice<'a> {
 }
 
 impl BatchChecks {
-    pub(crate) fn new(checks_all: bool) -> Self {
-        BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1) }
+    pub(crate) fn new(checks_all: bool, metrics: Arc<ShardMetrics>) -> Self {
+        BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1), metrics }
     }
 
     /// Makes `sent` the batch to store, and returns its header. `codec` is the topic's, if it has one. With
@@ -112,7 +115,10 @@ impl BatchChecks {
         let (original, codec, allowed) = (sent.clone(), codec.unwrap_or(Compression::Gzip.into()), *allowed);
         let recompressed = async move {
             let _permit = self.large.acquire(1).await;
-            slice.rt.unblock(move || batch::recompress(&original, &header, codec, &allowed)).await
+            let (recompressed, time) =
+                slice.rt.unblock_timed(move || batch::recompress(&original, &header, codec, &allowed)).await;
+            self.metrics.recompressing_ns.add(time.as_nanos() as u64);
+            recompressed
         };
         let (batch, header) = Box::pin(recompressed).await?;
         *sent = batch.into();

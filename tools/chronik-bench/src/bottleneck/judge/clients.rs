@@ -4,7 +4,7 @@ use super::waits::SLOW_WAIT_MS_MIN;
 use super::words::{format_ms, format_percent};
 use super::{Suspect, is_everything_measured};
 use crate::bottleneck::Cause;
-use crate::bottleneck::facts::{ClientMeasurements, RunMeasurements, RunOutcome};
+use crate::bottleneck::facts::{ClientMeasurements, RunMeasurements, RunOutcome, STALL_SHARE_OF_RUN_MIN};
 
 /// A quota counts as the proven bottleneck only if the brokers' throttle times add up to at least this share of the
 /// run. Less throttling may have happened entirely in the warm-up, or after a single burst.
@@ -16,9 +16,6 @@ const SUSPECT_UNACKED_BYTES_MAX: f64 = 65_536.0;
 /// `--linger-ms` counts as the proven bottleneck only if the average batch is at most this full. With a higher average,
 /// many batches fill up and are sent early, so the linger does not delay them.
 const LINGERING_BATCH_FILL_MAX: f64 = 0.5;
-/// The run counts as having stalled if one record's latency is at least this share of the run's duration. A stall
-/// lowers the throughput, although the typical latency does not show the stall.
-pub(super) const STALL_SHARE_OF_RUN_MIN: f64 = 0.2;
 
 pub(super) fn quota_suspect(run: &ClientMeasurements) -> Option<Suspect> {
     (run.throttled_share > 0.0).then(|| Suspect {
@@ -37,16 +34,15 @@ pub(super) fn quota_suspect(run: &ClientMeasurements) -> Option<Suspect> {
 /// records that were sent later than they were due.
 pub(super) fn generator_settings_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     let setting = linger_suspect(&facts.run).or_else(|| low_concurrency_suspect(facts));
-    setting
-        .filter(|_| facts.run.longest_wait_share < STALL_SHARE_OF_RUN_MIN && !facts.run.outruns_consumers)
-        .or_else(|| late_sending_suspect(&facts.run))
+    let has_stalled = facts.run.stall_ms.is_some() || facts.run.longest_wait_share >= STALL_SHARE_OF_RUN_MIN;
+    setting.filter(|_| !has_stalled && !facts.run.outruns_consumers).or_else(|| late_sending_suspect(&facts.run))
 }
 
 fn linger_suspect(run: &ClientMeasurements) -> Option<Suspect> {
     let latency_ms = match run.outcome {
         RunOutcome::Unpaced => run.ack.typical_ms,
-        RunOutcome::MissedP99 => run.latency.p99_ms,
-        RunOutcome::MissedRate | RunOutcome::MetTargets => return None,
+        RunOutcome::MissedP99 | RunOutcome::LongTail => run.latency.p99_ms,
+        RunOutcome::MissedRate | RunOutcome::Stalled | RunOutcome::MetTargets => return None,
     };
     // The linger is a suspect only if the latency is about as long as the linger. A shorter latency shows that batches
     // filled up and were sent before the linger was over.
@@ -86,7 +82,7 @@ fn low_concurrency_suspect(facts: &RunMeasurements) -> Option<Suspect> {
 }
 
 fn late_sending_suspect(run: &ClientMeasurements) -> Option<Suspect> {
-    (run.outcome == RunOutcome::MissedP99 && run.send_late_p99_ms >= run.latency.p99_ms / 2.0).then(|| Suspect {
+    (run.is_about_tail() && run.send_late_p99_ms >= run.latency.p99_ms / 2.0).then(|| Suspect {
         cause: Cause::LoadGenerator,
         // Late sending proves nothing: a client also sends late while a broker does not take its requests.
         is_proven: false,

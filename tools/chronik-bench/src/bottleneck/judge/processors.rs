@@ -8,7 +8,7 @@
 use super::words::{self, format_percent};
 use super::{Suspect, has_other_producers, max_by_f64};
 use crate::bottleneck::Cause;
-use crate::bottleneck::facts::{BrokerLoad, ProcessUsage, RunMeasurements, RunOutcome, ThreadUsage};
+use crate::bottleneck::facts::{BrokerLoad, ProcessUsage, RunMeasurements, ThreadUsage};
 
 /// A thread that runs or waits for a processor for this share of the time counts as exhausted. If a broker has an
 /// exhausted shard, its slow flushes and slow replication are blamed on the lack of processor time.
@@ -78,11 +78,11 @@ fn is_saturated(thread: ThreadUsage) -> bool {
 
 /// Whether the thread was busy enough to be suspected as the bottleneck. The threshold is higher if any thread of a
 /// broker or of the load generator was busy nearly all the time, because a thread with time to spare then does not
-/// limit the throughput. That does not apply to a run that missed its p99 target: a thread with time to spare can still
+/// limit the throughput. That does not apply to the tail of the latency: a thread with time to spare can still
 /// delay records.
 fn is_suspiciously_busy(facts: &RunMeasurements, thread: ThreadUsage) -> bool {
     let mut processes = facts.brokers.iter().map(|broker| &broker.process).chain(&facts.generator);
-    let has_exhausted_thread = facts.run.outcome != RunOutcome::MissedP99
+    let has_exhausted_thread = !facts.run.is_about_tail()
         && processes.any(|it| it.busiest_thread().1.runnable_share() >= EXHAUSTED_BUSY_SHARE);
     thread.runnable_share() >= if has_exhausted_thread { SATURATED_BUSY_SHARE } else { STRAINED_BUSY_SHARE }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::bottleneck::Cause::{AllProcessors, Drive, Follower, LoadGenerator, OneShard, Quota};
-use crate::bottleneck::facts::{ProcessUsage, ThreadUsage};
+use crate::bottleneck::facts::{ClientMeasurements, LatencySummary, ProcessUsage, ThreadUsage};
 
 /// For each recorded run: its name in `recorded.json`, the expected cause, and a part of the expected headline.
 const RECORDED: [(&str, Option<Cause>, &str); 20] = [
@@ -158,5 +158,67 @@ fn large_machines_tell_some_shards_from_all_processors() {
             it.generator = Some(generator);
         });
         assert!(verdict.cause == cause && verdict.headline.contains(words), "{words}: {verdict:#?}");
+    }
+}
+
+/// A closed loop with three brokers in which nothing is slow, except that broker 3 stalls for 200 ms again and again.
+fn with_stalling_follower(it: &mut RunMeasurements) {
+    let quick = LatencySummary { typical_ms: 0.5, p99_ms: 2.0 };
+    let stalling = LatencySummary { p99_ms: 200.0, ..quick };
+    it.run = ClientMeasurements { latency: quick, ack: quick, stall_ms: Some(200.0), ..recorded("window").run };
+    it.run.awaits_followers = true;
+    for broker in &mut it.brokers {
+        (broker.flush, broker.drive_p99_ms, broker.produce) = (quick, quick.p99_ms, stalling);
+        broker.followers.iter_mut().for_each(|(id, lag)| *lag = if *id == 3 { stalling } else { quick });
+    }
+}
+
+#[test]
+fn stalls_that_few_records_meet_are_not_blamed_on_the_window() {
+    let verdict = judge_with_change("follower", with_stalling_follower);
+    assert!(verdict.cause == Some(Follower) && verdict.headline.contains("broker 3"), "{verdict:#?}");
+    assert_eq!(judge_with_change("window", |it| it.run.stall_ms = Some(200.0)).cause, None);
+}
+
+#[test]
+fn a_run_that_keeps_its_rate_gets_the_cause_of_its_tail() {
+    for (name, cause) in [("tail_drive", Drive), ("tail_follower", Follower)] {
+        let verdict = judge_with_change(name, |it| it.run.outcome = RunOutcome::LongTail);
+        assert!(verdict.cause == Some(cause) && verdict.headline.contains("kept its rate"), "{verdict:#?}");
+    }
+}
+
+#[test]
+fn the_times_of_a_leader_that_stood_still_blame_neither_its_drive_nor_a_follower() {
+    for name in ["tail_drive", "tail_follower"] {
+        for (is_measured, cause) in [(true, Some(Cause::Pause)), (false, None)] {
+            let verdict = judge_with_change(name, |it| {
+                it.brokers.truncate(1);
+                it.brokers[0].longest_pause_ms = is_measured.then_some(it.run.latency.p99_ms);
+            });
+            assert_eq!(verdict.cause, cause, "{name}: {verdict:#?}");
+        }
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn a_named_follower_has_stalled_for_about_as_long_as_the_records(
+        [stall_ms, second_ms, third_ms, flush_ms] in proptest::array::uniform4(1.0..2_000.0_f64),
+    ) {
+        let verdict = judge_with_change("follower", |it| {
+            with_stalling_follower(it);
+            it.run.stall_ms = Some(stall_ms);
+            for broker in &mut it.brokers {
+                (broker.flush.p99_ms, broker.drive_p99_ms) = (flush_ms / 20.0, flush_ms / 20.0);
+                broker.produce.p99_ms = second_ms.max(third_ms);
+                broker.followers.iter_mut().for_each(|(id, lag)| lag.p99_ms = if *id == 3 { third_ms } else { second_ms });
+            }
+        });
+        proptest::prop_assert_ne!(verdict.cause, Some(LoadGenerator));
+        if verdict.cause == Some(Follower) {
+            let [named_ms, other_ms] = if verdict.headline.contains("broker 3") { [third_ms, second_ms] } else { [second_ms, third_ms] };
+            proptest::prop_assert!(named_ms > 3.0 * other_ms && (0.5..4.0).contains(&(named_ms / stall_ms)));
+        }
     }
 }

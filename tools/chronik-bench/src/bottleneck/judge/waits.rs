@@ -1,4 +1,5 @@
-//! Rules that find a bottleneck in what an appended record waits for: its leader's drive, and the followers.
+//! Rules that find a bottleneck in what an appended record waits for: its leader's drive, the followers, and a
+//! broker that does not run.
 //!
 //! Invariants: a wait counts only if it is long, if it explains the time of the leader's produce requests, and if that
 //!   time explains what the clients saw.
@@ -21,6 +22,38 @@ const QUEUEING_WAIT_MS_MIN: f64 = 100.0;
 /// long as the wait. The factor is 3 because a record can wait for three flush cycles: for one while it is still in the
 /// socket, for the one that is running when it is appended, and for its own.
 const LATENCY_TO_WAIT_RATIO_MAX: f64 = 3.0;
+/// A stall that is this many times as long as the clients' p99 was too rare to have decided it.
+const RARE_STALL_TO_P99_RATIO_MIN: f64 = 4.0;
+
+const PAUSE_ADVICE: &str =
+    "Its process stood still: look for swapping, a busy hypervisor or other programs on its machine.";
+
+pub(super) fn pause_suspect(facts: &RunMeasurements) -> Option<Suspect> {
+    let is_suspect =
+        |it: &&BrokerLoad| was_paused(&facts.run, it) && !is_follower_only(facts, it) && !is_cpu_strained(it);
+    let paused = facts.brokers.iter().filter(is_suspect);
+    let broker = max_by_f64(paused.clone(), |broker| broker.longest_pause_ms.unwrap_or(0.0))?;
+    let pause_ms = broker.longest_pause_ms?;
+    Some(Suspect {
+        cause: Cause::Pause,
+        // If several brokers stood still, so may the machine or the host that they share with the load generator.
+        is_proven: paused.count() == 1 && pause_ms < RARE_STALL_TO_P99_RATIO_MIN * facts.run.latency.p99_ms,
+        name: format!("a pause of broker {}", broker.id),
+        evidence: format!("The process of broker {} did not run for up to {}.", broker.id, format_ms(pause_ms)),
+        advice: PAUSE_ADVICE,
+    })
+}
+
+/// Whether the broker stood still for long enough to cause the tail. Its own times then include that pause.
+fn was_paused(run: &ClientMeasurements, broker: &BrokerLoad) -> bool {
+    run.is_about_tail() && broker.longest_pause_ms.is_some_and(|ms| ms * 2.0 >= run.latency.p99_ms)
+}
+
+/// Whether a wait that the leader has measured may have nothing to do with the tail, or may have been a pause.
+fn is_doubtful(run: &ClientMeasurements, leader: &BrokerLoad, wait_ms: f64) -> bool {
+    let is_rare = wait_ms >= RARE_STALL_TO_P99_RATIO_MIN * run.latency.p99_ms;
+    is_cpu_strained(leader) || run.is_about_tail() && (is_rare || leader.longest_pause_ms.is_none())
+}
 
 pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     let run = &facts.run;
@@ -32,7 +65,7 @@ pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     };
     Some(Suspect {
         cause: Cause::Drive,
-        is_proven: !is_cpu_strained(broker),
+        is_proven: !is_doubtful(run, broker, broker.drive_p99_ms),
         name,
         evidence: words::describe_latencies(run, broker),
         advice: match run.outcome {
@@ -42,7 +75,7 @@ pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
             RunOutcome::MissedRate => {
                 "If larger batches bring no more, compress the records, or use faster or more drives."
             }
-            RunOutcome::MissedP99 | RunOutcome::MetTargets => {
+            RunOutcome::MissedP99 | RunOutcome::LongTail | RunOutcome::Stalled | RunOutcome::MetTargets => {
                 "Test it with `chronik-server check`. Compress the records, or use faster or more drives."
             }
         },
@@ -51,10 +84,11 @@ pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
 
 pub(super) fn follower_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     let run = &facts.run;
-    // A slow follower is not reported if the same broker is also slow as a leader, because of its drive or its
-    // processors. The rules for drives and processors already name that cause.
-    let has_own_cause =
-        |it: &BrokerLoad| waits_for_drive(run, it) || (is_cpu_exhausted(it) && !is_follower_only(facts, it));
+    // A slow follower is not reported if the same broker is also slow as a leader, because of its drive, its
+    // processors or a pause. The other rules already name that cause.
+    let has_own_cause = |it: &BrokerLoad| {
+        waits_for_drive(run, it) || (is_cpu_exhausted(it) || was_paused(run, it)) && !is_follower_only(facts, it)
+    };
     let broker = |id| facts.brokers.iter().find(|broker| broker.id == id);
     let mut lags = Vec::from_iter(facts.brokers.iter().filter_map(|leader| limiting_follower_lag(run, leader)));
     lags.retain(|lag| !broker(lag.follower_id).is_some_and(has_own_cause));
@@ -63,7 +97,7 @@ pub(super) fn follower_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     let outliers = || lags.iter().filter(|lag| lag.is_only_slow_follower);
     let worst = max_by_f64(outliers(), |lag| lag.lag_ms).or_else(|| max_by_f64(&lags, |lag| lag.lag_ms))?;
     let is_proven = worst.is_only_slow_follower
-        && !is_cpu_strained(worst.leader)
+        && !is_doubtful(run, worst.leader, worst.lag_ms)
         && outliers().all(|lag| lag.follower_id == worst.follower_id)
         && lags.iter().all(|lag| lag.is_only_slow_follower || lag.leader.id == worst.follower_id);
 
@@ -75,6 +109,8 @@ pub(super) fn follower_suspect(facts: &RunMeasurements) -> Option<Suspect> {
         if is_cpu_strained(follower) {
             evidence += &format!(" {}", words::describe_shard_usage(follower));
             advice = "It lacks processor time: see `chronik top`.";
+        } else if was_paused(run, follower) {
+            advice = PAUSE_ADVICE;
         } else if flush_ms * LATENCY_TO_WAIT_RATIO_MAX >= worst.lag_ms || flush_ms >= QUEUEING_WAIT_MS_MIN {
             advice = "Its drive is slow: test it with `chronik-server check`.";
         }
@@ -129,16 +165,17 @@ fn has_request_backlog(run: &ClientMeasurements, leader: &BrokerLoad) -> bool {
 fn wait_explains_latency(run: &ClientMeasurements, leader: &BrokerLoad, wait_ms: f64) -> bool {
     let produce_ms = run.p99_or_typical_ms(leader.produce);
     let ack_ms = run.p99_or_typical_ms(run.ack);
-    let is_tail = run.outcome == RunOutcome::MissedP99;
+    let is_tail = run.is_about_tail();
     let explains_broker = (is_tail || wait_ms.min(produce_ms) >= SLOW_WAIT_MS_MIN)
         && wait_ms * LATENCY_TO_WAIT_RATIO_MAX >= produce_ms
-        && !is_cpu_exhausted(leader);
+        && !is_cpu_exhausted(leader)
+        && !was_paused(run, leader);
     let explains_acks =
         produce_ms * LATENCY_TO_WAIT_RATIO_MAX >= ack_ms || (!is_tail && has_request_backlog(run, leader));
     // The leader's wait is not the cause if the time until the acknowledgement is less than half of the end-to-end
     // latency. Most of the latency then comes from consumers that are behind.
     let acks_matter = ack_ms > 0.0 && ack_ms * 2.0 >= run.p99_or_typical_ms(run.latency);
-    // If the run missed its p99 target, the wait is accepted as the cause only if it is at least half of the clients'
+    // A wait is accepted as the cause of the tail only if it is at least half of the clients'
     // p99. The test is this strict because a p99 has many small causes, and the histogram's buckets are coarse.
     let explains_tail = !is_tail || wait_ms * 2.0 >= run.latency.p99_ms;
     explains_broker && explains_acks && acks_matter && explains_tail

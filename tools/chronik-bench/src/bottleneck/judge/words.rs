@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 
 use units::count;
 
-use super::clients::STALL_SHARE_OF_RUN_MIN;
 use super::waits::SLOW_WAIT_MS_MIN;
 use super::{has_other_producers, is_everything_measured, max_by_f64};
 use crate::bottleneck::facts::{
-    BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, RunOutcome, ThreadUsage, UnmeasuredReason,
+    BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, RunOutcome, STALL_SHARE_OF_RUN_MIN, ThreadUsage,
+    UnmeasuredReason,
 };
 
 /// Returns the evidence that every verdict shows: the busiest broker, the slowest leader, the load generator,
@@ -30,10 +30,10 @@ pub(super) fn general_evidence(facts: &RunMeasurements) -> impl Iterator<Item = 
     lines.into_iter().flatten().chain(Vec::from_iter(links))
 }
 
-/// Returns the headline for a run in which no rule found a suspect, with a hint at what to try next.
-pub(super) fn headline_without_suspect(facts: &RunMeasurements) -> String {
+/// Completes "The bottleneck is" for a run in which no rule found a suspect, with a hint at what to try next.
+pub(super) fn describe_lack_of_suspects(facts: &RunMeasurements) -> String {
     if !is_everything_measured(facts) {
-        return "The bottleneck is unknown, because measurements are missing.".to_owned();
+        return "unknown, because measurements are missing.".to_owned();
     }
     let run = &facts.run;
     let ack_ms = run.p99_or_typical_ms(run.ack);
@@ -45,14 +45,16 @@ pub(super) fn headline_without_suspect(facts: &RunMeasurements) -> String {
         "Some records waited for much of the run: look for a stall in the brokers' logs."
     } else if run.outcome == RunOutcome::Unpaced {
         "Raise --concurrency. If the rate does not grow, check the network."
-    } else if run.outcome == RunOutcome::MissedP99 {
+    } else if run.outcome == RunOutcome::Stalled {
+        "Short stalls took much of the run: compare the times in the evidence."
+    } else if run.is_about_tail() {
         "Short stalls can decide a p99: compare the times in the evidence, and repeat with a longer --duration."
     } else if facts.brokers.iter().any(|broker| broker.produce.typical_ms >= SLOW_WAIT_MS_MIN) {
         "Requests were slow in a broker: compare its times in the evidence, and try larger batches."
     } else {
         "Try larger batches or more --producers, and check the network."
     };
-    format!("The bottleneck is unclear: no measurement shows a limit. {hint}")
+    format!("unclear: no measurement shows a limit. {hint}")
 }
 
 /// Returns the sentences that tell the user what could not be measured, and why.
@@ -118,7 +120,7 @@ pub(super) fn describe_latencies(run: &ClientMeasurements, broker: &BrokerLoad) 
         "The flush cycles of broker {} wrote {:.1} MB/s. {}, a produce request took {} there, and a flush cycle {}.",
         broker.id,
         broker.flushed_mb_per_s,
-        if run.outcome == RunOutcome::MissedP99 { "At the p99" } else { "Typically" },
+        if run.is_about_tail() { "At the slowest" } else { "Typically" },
         format_ms(run.p99_or_typical_ms(broker.produce)),
         format_ms(run.p99_or_typical_ms(broker.flush))
     );

@@ -31,6 +31,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 const REQUESTS_IN_FLIGHT_MAX: usize = 100;
 /// The highest LeaveGroup version that this client sends. Later versions take a list of members.
 const LEAVE_GROUP_VERSION_MAX: i16 = 1;
+/// From version 4 on, a request may ask for several coordinators.
+const FIND_VERSION_MAX: i16 = 3;
 
 pub(super) struct Membership {
     plan: Arc<Plan>,
@@ -101,9 +103,16 @@ impl Membership {
         })
     }
 
+    /// Like Java's client, asks any broker that this member knows, and only once.
+    fn find_coordinator(&self, cluster: &mut ClusterMetadata) -> Result<String> {
+        let request = kafka_client::requests::find_group_coordinator(self.member.group());
+        let found = cluster.connect_to_any_broker()?.call(&request, FIND_VERSION_MAX)?;
+        group::check("FindCoordinator", found.error_code).map(|()| kafka_client::wire::address(&found.host, found.port))
+    }
+
     fn join(&mut self, cluster: &mut ClusterMetadata) -> Result<OffsetRanges> {
         let topics = &self.plan.topics;
-        let address = group::coordinator_address(&self.member, &mut cluster.connect_to_any_broker()?)?;
+        let address = self.find_coordinator(cluster)?;
         let mut wire = connect(&address, &self.plan.options.login())?;
         group::send_join(&self.member, &mut wire, topics, SESSION_TIMEOUT_MS)?;
         group::send_sync_when_joined(&mut self.member, &mut wire, topics)?;
@@ -128,7 +137,7 @@ impl Membership {
         let mut connection = match self.coordinator.take() {
             Some(connection) => connection,
             None => {
-                let address = group::coordinator_address(&self.member, &mut cluster.connect_to_any_broker()?)?;
+                let address = self.find_coordinator(cluster)?;
                 cluster.connect_to(&address)?
             }
         };
@@ -176,9 +185,7 @@ impl Membership {
     /// Sends LeaveGroup, if the consumer has joined its group.
     pub(super) fn leave(self, cluster: &mut ClusterMetadata) {
         if let Some(request) = self.member.leave_request() {
-            let address = cluster
-                .connect_to_any_broker()
-                .and_then(|mut wire| group::coordinator_address(&self.member, &mut wire));
+            let address = self.find_coordinator(cluster);
             // A failure to leave is ignored: the coordinator removes the member when its session expires.
             let _ = address
                 .and_then(|it| connect(&it, &self.plan.options.login())?.call(&request, LEAVE_GROUP_VERSION_MAX));

@@ -89,7 +89,7 @@ impl<'a> Check<'a> {
         let admitted = broker.batch_checks.admit(&mut self.slice, &mut batch, &allowed, codec, may_leave_crc);
         let header = admitted.await.map_err(refuse)?;
         self.of_one_producer(&header)?;
-        self.context.session.usage.count_produced(&header);
+        self.context.session.usage.count_produced(&header, sent.len());
         accept(shard, ProducePart { partition, batch, header, transaction: self.transaction.clone() });
         Ok(())
     }

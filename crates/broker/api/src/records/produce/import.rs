@@ -131,7 +131,7 @@ impl Check<'_> {
                 let refusal = Refusal::of(error);
                 Refusal { message: format!("at byte {position} of the span {span:?}: {}", refusal.message), ..refusal }
             })?;
-            self.context.session.usage.count_produced(&header);
+            self.context.session.usage.count_produced(&header, header.batch_bytes);
             position += header.batch_bytes;
             left.start = header.end_offset();
             count += 1;
