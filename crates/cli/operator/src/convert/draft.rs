@@ -133,6 +133,8 @@ impl Draft {
             "raft-addr" => format!("0.0.0.0:{}", self.value(name)?.rsplit_once(':')?.1),
             "bind-addr" => "0.0.0.0".to_owned(),
             "advertised-addr" => "kafka1.example.com".to_owned(),
+            "listeners" => with_host(self.value(name)?, "0.0.0.0")?,
+            "advertised.listeners" => with_host(self.value(name)?, "kafka1.example.com")?,
             "peers" => "2@kafka2.example.com:9192,3@kafka3.example.com:9192".to_owned(),
             _ => return None,
         };
@@ -155,15 +157,27 @@ impl Draft {
             let ConfigError::Invalid { origin, why } = error else { return None };
             // A conflict begins with the name of its setting, which may have its default.
             let name = if let Origin::Flag(name) = &origin { name } else { why.split(':').next()? };
+            // The broker names the settings of a single listener, which cannot stand beside the lists that replace them.
+            let (blamed, name) = match name {
+                "advertised-addr" if self.has("listeners") => (name, "advertised.listeners"),
+                "bind-addr" if self.has("listeners") => (name, "listeners"),
+                _ => (name, name),
+            };
             setting(name)?;
             // Which settings have an effect is not known before the listeners are.
             if why.contains("has no effect") && self.value("listeners").is_none() {
                 return None;
             }
-            let why = why.strip_prefix(&format!("{name}: ")).unwrap_or(&why).to_owned();
+            let why = why.strip_prefix(&format!("{blamed}: ")).unwrap_or(&why).to_owned();
             self.gaps().all(|gap| gap.name != name).then(|| (name.to_owned(), why))
         })
     }
+}
+
+/// Puts `host` into each `NAME://HOST:PORT` of a list.
+fn with_host(listeners: &str, host: &str) -> Option<String> {
+    let replace = |url: &str| Some(format!("{}://{host}:{}", url.split_once("://")?.0, url.rsplit_once(':')?.1));
+    Some(listeners.split(',').map(replace).collect::<Option<Vec<_>>>()?.join(","))
 }
 
 fn setting(name: &str) -> Option<&'static Setting> {

@@ -150,6 +150,12 @@ impl Listeners {
         self.clients.iter().filter(has_sasl).map(|it| &*it.name)
     }
 
+    /// Whether all listeners are on loopback, so that the other brokers must be on the same machine.
+    pub(super) fn are_only_local(&self) -> bool {
+        let is_local = |it: &Listener| Advertised { host: it.host.clone(), port: None }.is_loopback();
+        !self.clients.is_empty() && self.clients.iter().chain(&self.controller).all(is_local)
+    }
+
     /// Whether this address of a controller is that of the node's own controller listener.
     pub(super) fn is_own_controller(&self, address: &Advertised) -> bool {
         self.controller.as_ref().is_some_and(|own| {

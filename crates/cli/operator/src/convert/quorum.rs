@@ -47,7 +47,11 @@ pub(super) fn convert(properties: &mut Properties, listeners: &Listeners, draft:
                 "{why}. Name 1, 3 or 5 brokers as voters, with the ports of their raft-addr, in the same way on all \
                  brokers"
             );
-            draft.gap("peers", why, Some(PEERS_EXAMPLE));
+            // The example stands in while the other settings are checked, so it must suit them.
+            let local_address = draft.value("raft-addr").filter(|_| listeners.are_only_local());
+            let example =
+                local_address.map_or(PEERS_EXAMPLE.to_owned(), |address| format!("{}@{address}", id.unwrap_or(1)));
+            draft.gap("peers", why, Some(&example));
             draft.gap("bootstrap", "true if peers names this broker, else false", Some("true"));
         }
     }

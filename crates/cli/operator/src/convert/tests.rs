@@ -84,7 +84,8 @@ fn a_combined_node_becomes_a_voter() {
 
 #[test]
 fn a_listener_on_loopback_leaves_gaps_with_examples_in_a_cluster() {
-    let converted = Converted::with("zookeeper.connect=z:2181");
+    let converted =
+        Converted::with("process.roles=broker,controller\ncontroller.quorum.voters=1@a:9192,2@b:9192,3@c:9192");
     assert!(!converted.says("0.0.0.0:9192").file.contains("the default applies"), "{}", converted.file);
 }
 
@@ -219,4 +220,22 @@ fn share_groups_keep_their_settings_but_need_no_coordinator_of_their_own() {
     let converted = Converted::with("group.share.delivery.count.limit=3\nshare.coordinator.state.topic.min.isr=1\n");
     assert!(converted.settings().iter().any(|it| it.contains("group.share.delivery.count.limit") && it.contains('3')));
     converted.says("share.coordinator.state.topic.min.isr");
+}
+
+#[test]
+fn listeners_on_loopback_are_judged_against_real_peers_and_not_against_the_example() {
+    let two = "node.id=1\nlisteners=A://localhost:9092,B://localhost:9094\nlistener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT\n";
+    assert_eq!(Converted::of(format!("{two}zookeeper.connect=z:2181\n")).gaps, ["peers", "bootstrap"]);
+    let remote = "process.roles=broker,controller\ncontroller.quorum.voters=1@a:9192,2@b:9192,3@c:9192\n";
+    let converted = Converted::of(format!("{two}{remote}"));
+    assert!(converted.gaps.contains(&"advertised.listeners".to_owned()), "{}", converted.file);
+    assert!(!converted.file.contains("advertised-addr") && !converted.file.contains("the default applies"));
+}
+
+#[test]
+fn the_settings_that_kafka_4_4_has_added_are_dropped_with_their_reasons() {
+    Converted::with("log.remote.copy.lag.ms=5\n").says("uploaded without a delay");
+    Converted::with("errors.deadletterqueue.topic.name.prefix=x\n").says("no dead-letter topics");
+    Converted::with("max.decompressed.message.bytes=1000\n").says("a record has no limit of its own");
+    Converted::with("sasl.oauthbearer.allow.unverified.issuer=true\n").says("are always checked");
 }
