@@ -40,5 +40,7 @@ jobs:
       - run: rustup component add clippy rustfmt
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$PWD"
+      # The container sees only the loop devices that existed at its start, and the tests need more at once.
+      - run: for n in $(seq 0 31); do [ -e "/dev/loop$n" ] || mknod -m 660 "/dev/loop$n" b 7 "$n"; done
       # The container's own /tmp is an overlay, but the tests need ext4 or XFS.
       - run: TMPDIR="$RUNNER_TEMP" .ci/run

@@ -20,3 +20,12 @@
     # The operator has built the package, and it has no signature.
     disable_gpg_check: true
   when: chronik_package_copy is search('rpm$')
+
+# Unlike apt, dnf reports success if it has kept a newer version.
+- name: Check that the .rpm is the installed one
+  ansible.builtin.shell:
+    cmd: >-
+      test "$(rpm --query chronik)" = "$(rpm --query --package {{ chronik_package_copy | quote }})" ||
+      { echo "A newer version is installed. To go back, add -e chronik_allow_downgrade=true." >&2; exit 1; }
+  changed_when: false
+  when: chronik_package_copy is search('rpm$')
