@@ -101,6 +101,7 @@ async fn run_until_stop(world: World, setup: Setup, ends: MeshEnds) {
     if let Some(session) = &running.session {
         session.leave().await;
     }
+    running.blocked.stop_watching();
     stop_shards(&mesh, setup.shards).await;
     running.node.stop().await;
 }
@@ -113,6 +114,7 @@ struct Running {
     /// None for a standalone broker: no other broker depends on its heartbeats.
     session: Option<Rc<Session>>,
     directories: Rc<Directories>,
+    blocked: BlockedShards,
 }
 
 async fn stop_shards(mesh: &Mesh, shards: usize) {
@@ -183,8 +185,8 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         identity.node_id,
         addresses.join(", ")
     );
-    accept::start(world, setup, mesh, listeners, node.clone(), blocked);
-    Ok(Running { node, session, directories })
+    accept::start(world, setup, mesh, listeners, node.clone(), blocked.clone());
+    Ok(Running { node, session, directories, blocked })
 }
 
 async fn open_data_dir(world: &World, setup: &Setup) -> Result<DataDir, String> {

@@ -1,16 +1,19 @@
 //! Configs of topics and of running brokers, changed and described through the protocol.
 
+use std::process::Command;
+
 use harness::requests::ConfigResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use crate::support::broker::Broker;
+use crate::support::broker::{Broker, cli};
+use crate::support::clients::run;
 use crate::support::load::{LIMIT, create_topic};
 use crate::support::shared;
 use crate::support::wire::{APPEND, BROKER, DELETE, SET, SUBTRACT, TOPIC, Wire, batch};
 
 /// Error codes.
 const MESSAGE_TOO_LARGE: i16 = 10;
-const INVALID_CONFIG: i16 = 40;
+const INVALID_REQUEST: i16 = 42;
 /// Sources of a config's value.
 const DYNAMIC_BROKER: i8 = 2;
 const DYNAMIC_DEFAULT: i8 = 3;
@@ -70,6 +73,15 @@ fn settings_changed_at_runtime_apply_at_once_and_after_a_restart() {
     let (described, sources) = describe(&bootstrap, ONE, SETTING).expect("described");
     assert_eq!((described.value.as_deref(), &sources[..]), (Some("1048588"), &[DEFAULT][..]));
     let (code, why) = Wire::connect(&bootstrap).alter_config(ALL, SET, "num.partitions", "3");
-    assert!(code == INVALID_CONFIG && why.contains("restart the broker"), "{code} {why}");
+    assert!(code == INVALID_REQUEST && why.contains("restart the broker"), "{code} {why}");
+
+    // Scripts that tune Kafka's threads go on working, and read back what they have set.
+    assert_eq!(Wire::connect(&bootstrap).alter_config(ALL, SET, "num.io.threads", "16"), (0, String::new()));
+    let (described, _) = describe(&bootstrap, ONE, "num.io.threads").expect("described");
+    assert_eq!(described.value.as_deref(), Some("16"));
+    let ours = run(Command::new(cli()).args(["config", "set", "num.io.threads=8", "-b", &bootstrap]), b"", LIMIT);
+    assert!(!ours.status.success() && ours.stderr.contains("does nothing here"), "{}", ours.stderr);
+    let unknown = broker.move_replica("no-such-topic", 0, &broker.data_dir());
+    assert_eq!(unknown, kafka_protocol::ResponseError::UnknownTopicOrPartition.code());
     broker.stop(LIMIT);
 }

@@ -18,28 +18,37 @@ use runtime::Rt;
 
 /// The shards whose threads have not replied for [`limits::DISK_TROUBLE_MAX`].
 #[derive(Clone)]
-pub(crate) struct BlockedShards(Rc<[Cell<bool>]>);
+pub(crate) struct BlockedShards {
+    is_blocked: Rc<[Cell<bool>]>,
+    is_watching: Rc<Cell<bool>>,
+}
 
 impl BlockedShards {
-    /// Watches the shards until they stop.
+    /// Watches the shards until [`BlockedShards::stop_watching`].
     pub(super) fn watch(rt: &Rt, node: &Rc<Node>, mesh: &Mesh, shards: usize) -> BlockedShards {
-        let blocked = BlockedShards((0..shards).map(|_| Cell::new(false)).collect());
+        let is_blocked = (0..shards).map(|_| Cell::new(false)).collect();
+        let blocked = BlockedShards { is_blocked, is_watching: Rc::new(Cell::new(true)) };
         for shard in (0..shards).map(ShardId) {
             rt.spawn(blocked.clone().watch_one(rt.clone(), node.clone(), mesh.clone(), shard));
         }
         blocked
     }
 
+    /// Must come before the shards are stopped: one that has stopped replies no more than one that is blocked.
+    pub(super) fn stop_watching(&self) {
+        self.is_watching.set(false);
+    }
+
     pub(crate) fn contains(&self, shard: ShardId) -> bool {
-        self.0[shard.0].get()
+        self.is_blocked[shard.0].get()
     }
 
     pub(super) fn any(&self) -> bool {
-        self.0.iter().any(Cell::get)
+        self.is_blocked.iter().any(Cell::get)
     }
 
     async fn watch_one(self, rt: Rt, node: Rc<Node>, mesh: Mesh, shard: ShardId) {
-        let is_blocked = &self.0[shard.0];
+        let is_blocked = &self.is_blocked[shard.0];
         loop {
             rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             let health = MetadataHealth {
@@ -51,12 +60,14 @@ impl BlockedShards {
                 for _ in 0..limits::DISK_TROUBLE_MAX.as_millis() / limits::DISK_CHECK_INTERVAL.as_millis() {
                     rt.sleep(limits::DISK_CHECK_INTERVAL).await;
                 }
-                is_blocked.set(true);
-                tracing::warn!(
-                    "shard {} is blocked, probably by the disk: until it runs again, other in-sync replicas lead this \
-                     broker's partitions",
-                    shard.0
-                );
+                if self.is_watching.get() {
+                    is_blocked.set(true);
+                    tracing::warn!(
+                        "shard {} is blocked, probably by the disk: until it runs again, other in-sync replicas lead \
+                         this broker's partitions",
+                        shard.0
+                    );
+                }
                 std::future::pending().await
             };
             if or(mesh.call(Core::Shard(shard), health), blocks).await.is_err() {

@@ -81,7 +81,7 @@ fn defaults_that_are_changed_at_run_time_bind_the_controller_and_the_leaders() {
         cluster[node].connect().alter_config((BROKER, broker), verb, name, value)
     };
     let (code, why) = change(&cluster, 1, "1", SET, "min.insync.replicas", "1");
-    assert!(code == ResponseError::InvalidConfig.code() && why.contains("--entity-default"), "{code} {why}");
+    assert!(code == ResponseError::InvalidRequest.code() && why.contains("--entity-default"), "{code} {why}");
     leave_alone(&mut cluster, leader, follower);
     assert_eq!(produce(&cluster, leader), ResponseError::NotEnoughReplicas.code());
     assert_eq!(change(&cluster, leader, "", SET, "min.insync.replicas", "1").0, 0);

@@ -120,3 +120,17 @@ fn a_stopping_broker_answers_a_session_that_waits() {
     assert!(broker.stop(LIMIT).success());
     assert_eq!(session.receive(), []);
 }
+
+#[test]
+fn a_stop_that_waits_for_a_consumer_does_not_blame_the_disk() {
+    let (mut broker, mut wire, _) = start();
+    for _ in 0..40 {
+        assert_eq!(wire.produce("t", 0, -1, batch(&[&vec![0; 500_000]])).error_code, 0);
+    }
+    wire.send(&requests::fetch("t", 0, 0, 30_000_000), 4);
+    eventually(LIMIT, "the response is on its way", || {
+        (total(&broker, "chronik_fetch_bytes_total") > 0.0).then_some(())
+    });
+    assert!(broker.stop(LIMIT).success());
+    assert!(!broker.log().contains("is blocked"), "{}", broker.log());
+}

@@ -15,11 +15,12 @@ use std::path::Path;
 
 use metadata::controller::balancer::Mode;
 
+pub(crate) use self::refused::NO_RECORD_LIMIT;
 pub use derive::ReadPolicy;
 pub(crate) use lookup::{
     NODE_ID_NAMES, RUN_TIME_ONLY, check_at_start, refusal, suggestion, table, unknown, why_ignored,
 };
-pub use lookup::{check, names, setting, without_effect};
+pub use lookup::{always_ignored, check, names, setting, without_effect};
 
 use super::setting::settings;
 use super::topic;

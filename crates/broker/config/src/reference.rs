@@ -174,7 +174,7 @@ fn kafkas_settings(text: &mut String, columns: Columns) {
 fn settings_without_effect(text: &mut String) {
     text.push_str(
         "\n### Ignored settings\n\nThese settings of Kafka's have no effect in Chronik. A broker starts with them, and logs \
-         a notice for each.\nYou cannot set them on a running broker.\n\n",
+         a notice for each.\nA running broker stores them for Kafka's tools, but `chronik config set` refuses them.\n\n",
     );
     reasons(text, broker::ignored::GROUPS);
     text.push_str(

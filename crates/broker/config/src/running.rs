@@ -125,6 +125,10 @@ pub(crate) fn is_changeable(name: &str) -> bool {
 /// Checks a change by a client. The error is a sentence that says why it is refused, and what to do instead.
 pub fn check(name: &str, value: &str) -> Result<(), String> {
     crate::topic::check_length(name, value)?;
+    // Scripts that tune Kafka's threads and buffers must not fail, any more than a settings file with those names does.
+    if broker::always_ignored().any(|(ignored, _)| ignored == name) {
+        return Ok(());
+    }
     match broker::check(name, value)? {
         _ if !is_changeable(name) => Err(format!(
             "{name} cannot be changed while the broker runs: set it in the configuration file, and restart the broker"
@@ -232,7 +236,7 @@ mod tests {
             ("max.connections.per.ip", "1", "at least 4"),
             ("max.connections.per.ip.overrides", "host:1", "IP:COUNT"),
             ("node.id", "2", "cannot be changed"),
-            ("num.io.threads", "9", "does nothing here"),
+            ("ssl.provider", "9", "does nothing here"),
         ] {
             let said = check(name, value).expect_err(name);
             assert!(said.contains(why), "{said}");

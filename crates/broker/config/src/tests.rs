@@ -102,7 +102,8 @@ fn settings_that_protect_clients_or_records_are_never_ignored() {
     let beginnings = ["ssl.", "sasl.", "security.", "log.cleaner.enable", "controller.quorum.voters", "create.topic."];
     let names = broker::without_effect().map(|(name, _)| name);
     for name in names.filter(|name| beginnings.iter().any(|it| name.starts_with(it))).chain(["log.dir"]) {
-        assert!(refused("", &[], &[(name, "false")]).contains("does nothing here"), "{name}");
+        let less_protection = if name.contains(".allow.unverified.") { "true" } else { "false" };
+        assert!(refused("", &[], &[(name, less_protection)]).contains("does nothing here"), "{name}");
     }
 }
 
@@ -181,7 +182,7 @@ fn settings_that_cannot_change_dynamically_are_accepted_in_the_file() {
     }
     let changeable = BrokerConfig::TABLE.iter().filter(|setting| running::is_changeable(setting.name)).count();
     assert_eq!(followed, BrokerConfig::TABLE.len() - changeable);
-    assert!(running::check("log.cleaner.threads", "2").is_err_and(|why| why.contains("each shard compacts")));
+    assert_eq!(running::check("log.cleaner.threads", "2"), Ok(()), "it is ignored there too");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Topic configs: every config of Kafka 4.3, its allowed values, whether it has an effect, and the values that a log
+//! Topic configs: every config of Kafka 4.4, its allowed values, whether it has an effect, and the values that a log
 //! uses.
 //!
 //! *Which core*: any. *Invariants*: stored configs have passed [`validate`].
@@ -50,6 +50,7 @@ pub enum Status {
 const LEVEL_OF_TYPE: &str =
     "How hard the broker compresses where compression.type calls for this codec and the producer used another.";
 const MAX: Option<&str> = Some("9223372036854775807");
+const RECORD_LIMIT: &str = "max.decompressed.message.bytes";
 const NOTE: Kind = Kind::Text(|_| Ok(()));
 pub(super) const COMPRESSIONS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 pub(super) const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
@@ -82,6 +83,8 @@ pub const TABLE: &[TopicSetting] = &[
         Status::Acts, LEVEL_OF_TYPE),
     row("delete.retention.ms", Kind::Long(at_least(0)), Some("86400000"), &["log.cleaner.delete.retention.ms"],
         Status::Acts, "How long tombstones are kept after the first compaction that reads them, in milliseconds."),
+    row("errors.deadletterqueue.group.enable", Kind::Bool, Some("false"), &[],
+        Status::Stored, "Whether share groups may use the topic for dead letters. Chronik has no dead-letter topics."),
     row("file.delete.delay.ms", Kind::Long(at_least(0)), Some("60000"), &["log.segment.delete.delay.ms"],
         Status::Stored, "How long a deleted file stays, in milliseconds."),
     row("flush.messages", Kind::Long(at_least(1)), MAX, &["log.flush.interval.messages"],
@@ -110,6 +113,8 @@ pub const TABLE: &[TopicSetting] = &[
         Status::Acts, "The age at which uploaded segments of a tiered topic leave the brokers' disks, in milliseconds. The value -2 means `retention.ms`."),
     row("max.compaction.lag.ms", Kind::Long(at_least(1)), MAX, &["log.cleaner.max.compaction.lag.ms"],
         Status::Acts, "The longest time until a record is compacted, in milliseconds."),
+    row(RECORD_LIMIT, Kind::Int(between(1, 2_147_483_639)), Some("2147483639"), &[RECORD_LIMIT],
+        Status::Stored, "The largest record after decompression, in bytes. Chronik limits a whole batch to 256 MiB instead, and refuses a lower value."),
     row("max.message.bytes", Kind::Int(at_least(0)), Some("1048588"), &["message.max.bytes"],
         Status::Acts, "The largest record batch, in bytes, as it comes from the producer and as it is stored."),
     row("message.timestamp.after.max.ms", Kind::Long(at_least(0)), Some("3600000"),
@@ -128,6 +133,10 @@ pub const TABLE: &[TopicSetting] = &[
         Status::Acts, "In-sync replicas that a write with acks=-1 needs. A topic with fewer replicas needs them all."),
     row("preallocate", Kind::Bool, Some("false"), &["log.preallocate"],
         Status::Stored, "Whether files are allocated ahead. Chronik always allocates ahead, in steps that follow the topic's rate."),
+    row("remote.copy.lag.bytes", Kind::Long(at_least(-1)), Some("-1"), &["log.remote.copy.lag.bytes"],
+        Status::Stored, "How many newer bytes a segment waits for before its upload. Chronik uploads a closed segment without a delay."),
+    row("remote.copy.lag.ms", Kind::Long(at_least(-1)), Some("0"), &["log.remote.copy.lag.ms"],
+        Status::Stored, "How long a segment waits before its upload, in milliseconds. Chronik uploads a closed segment without a delay."),
     row(COPY_DISABLE, Kind::Bool, Some("false"), &[],
         Status::Acts, "Stops the uploads of a tiered topic. Its records in the store stay readable. Local retention must then equal total retention."),
     row(DELETE_INHERITED, Kind::Bool, Some("false"), &[],
@@ -194,7 +203,12 @@ pub fn validate(name: &str, value: &str) -> Result<(), String> {
         return Err(format!("Unknown topic config name: {name}{hint}"));
     };
     check_length(name, value)?;
-    setting.kind.parse(name, value).map(drop)
+    setting.kind.parse(name, value)?;
+    // An operator who sets this limit relies on it, so it must not be stored without an effect.
+    if name == RECORD_LIMIT && value.trim().parse().is_ok_and(|bytes: usize| bytes < 256 << 20) {
+        return Err(format!("{name} cannot be lowered: {}", crate::broker::NO_RECORD_LIMIT));
+    }
+    Ok(())
 }
 
 /// Checks that a topic's configs, each of which is valid, agree. The error is a sentence for the client.

@@ -1,11 +1,11 @@
-//! Names of Kafka's APIs and error codes, for labels: those of Kafka 4.3.
+//! Names of Kafka's APIs and error codes, for labels: those of Kafka 4.4.
 //!
 //! *Which core*: the admin thread. *Why not the names in the wire crate*: only `api`, a layer above this one, may use
 //! that crate.
 
 /// Indexed by API key.
 #[rustfmt::skip]
-pub(super) const APIS: [&str; 93] = [
+pub(super) const APIS: [&str; 95] = [
     "Produce", "Fetch", "ListOffsets", "Metadata", "LeaderAndIsr", "StopReplica", "UpdateMetadata",
     "ControlledShutdown", "OffsetCommit", "OffsetFetch", "FindCoordinator", "JoinGroup", "Heartbeat", "LeaveGroup",
     "SyncGroup", "DescribeGroups", "ListGroups", "SaslHandshake", "ApiVersions", "CreateTopics", "DeleteTopics",
@@ -24,12 +24,12 @@ pub(super) const APIS: [&str; 93] = [
     "ShareAcknowledge", "AddRaftVoter", "RemoveRaftVoter", "UpdateRaftVoter", "InitializeShareGroupState",
     "ReadShareGroupState", "WriteShareGroupState", "DeleteShareGroupState", "ReadShareGroupStateSummary",
     "StreamsGroupHeartbeat", "StreamsGroupDescribe", "DescribeShareGroupOffsets", "AlterShareGroupOffsets",
-    "DeleteShareGroupOffsets",
+    "DeleteShareGroupOffsets", "StreamsGroupTopologyDescriptionUpdate", "UnregisterController",
 ];
 
 /// Indexed by error code minus 1.
 #[rustfmt::skip]
-pub(super) const ERRORS: [&str; 133] = [
+pub(super) const ERRORS: [&str; 136] = [
     "OFFSET_OUT_OF_RANGE", "CORRUPT_MESSAGE", "UNKNOWN_TOPIC_OR_PARTITION", "INVALID_FETCH_SIZE",
     "LEADER_NOT_AVAILABLE", "NOT_LEADER_OR_FOLLOWER", "REQUEST_TIMED_OUT", "BROKER_NOT_AVAILABLE",
     "REPLICA_NOT_AVAILABLE", "MESSAGE_TOO_LARGE", "STALE_CONTROLLER_EPOCH", "OFFSET_METADATA_TOO_LARGE",
@@ -64,5 +64,6 @@ pub(super) const ERRORS: [&str; 133] = [
     "INVALID_RECORD_STATE", "SHARE_SESSION_NOT_FOUND", "INVALID_SHARE_SESSION_EPOCH", "FENCED_STATE_EPOCH",
     "INVALID_VOTER_KEY", "DUPLICATE_VOTER", "VOTER_NOT_FOUND", "INVALID_REGULAR_EXPRESSION", "REBOOTSTRAP_REQUIRED",
     "STREAMS_INVALID_TOPOLOGY", "STREAMS_INVALID_TOPOLOGY_EPOCH", "STREAMS_TOPOLOGY_FENCED",
-    "SHARE_SESSION_LIMIT_REACHED",
+    "SHARE_SESSION_LIMIT_REACHED", "GROUP_DELETION_FAILED", "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED",
+    "CONTROLLER_ID_NOT_REGISTERED",
 ];

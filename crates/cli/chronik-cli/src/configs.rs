@@ -130,6 +130,13 @@ impl Resource<'_> {
                 .to_owned()
                 .into());
         }
+        // A broker would store such a setting, for the sake of scripts that were written for Kafka.
+        let is_set = |name| changes.iter().any(|(changed, value)| changed == name && value.is_some());
+        if let Resource::Cluster | Resource::Broker(_) = self
+            && let Some((name, why)) = config::broker::always_ignored().find(|(name, _)| is_set(*name))
+        {
+            return Err(format!("{name} is a setting of Kafka's that does nothing here: {why}").into());
+        }
         self.send(cluster, changes, true)?;
         let (mut rows, mut risks) = (BTreeSet::new(), BTreeSet::new());
         for holder in self.holders(cluster) {

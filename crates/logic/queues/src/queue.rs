@@ -32,6 +32,9 @@ pub struct Queue {
     changes: u64,
     tally: Tally,
     consumer_behavior: ConsumerBehavior,
+    /// The most suspected records that have waited together since there were none. Fetches get halves of this number,
+    /// because halves of those that are left would shrink twice as fast.
+    suspects_max: usize,
     config: ShareConfig,
     injected: ShareFaults,
 }
@@ -110,6 +113,7 @@ impl Queue {
             changes: 0,
             tally: Tally::default(),
             consumer_behavior: ConsumerBehavior::default(),
+            suspects_max: 0,
             config,
             injected,
         }

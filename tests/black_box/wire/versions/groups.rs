@@ -183,6 +183,8 @@ impl Client {
         let request = OffsetDeleteRequest::default().with_topics(vec![topic]);
         let deleted = self.ask(&request.clone().with_group_id(group));
         assert_eq!((deleted.error_code, deleted.topics[0].partitions[0].error_code), (0, 0));
+        let without_id = self.ask(&request.clone().with_group_id(group_id(""))).error_code;
+        assert_eq!(without_id, kafka_protocol::ResponseError::InvalidGroupId.code());
         assert_eq!(self.ask(&request.with_group_id(group_id("no-such-group"))).error_code, GROUP_ID_NOT_FOUND);
     }
 

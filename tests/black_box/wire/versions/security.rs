@@ -80,5 +80,9 @@ impl Client {
                 (error, Some(&*client_id))
             );
         }
+        for (value, error) in [(Some(1000.0), INVALID_REQUEST), (None, 0)] {
+            let of_nobody = requests::alter_quota(&[("user", Some(""))], "consumer_byte_rate", value);
+            assert_eq!(self.ask(&of_nobody).entries[0].error_code, error);
+        }
     }
 }

@@ -22,7 +22,7 @@ const MIRROR_MAKER: &str = "connect-mirror-maker.sh";
 /// Kafka's scripts are not among its jars. Each only runs a class.
 const SCRIPTS: [(&str, &str); 6] = [
     (MIRROR_MAKER, "org.apache.kafka.connect.mirror.MirrorMaker"),
-    ("kafka-configs.sh", "kafka.admin.ConfigCommand"),
+    ("kafka-configs.sh", "org.apache.kafka.tools.ConfigCommand"),
     ("kafka-consumer-groups.sh", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"),
     ("kafka-delete-records.sh", "org.apache.kafka.tools.DeleteRecordsCommand"),
     ("kafka-get-offsets.sh", "org.apache.kafka.tools.GetOffsetShell"),

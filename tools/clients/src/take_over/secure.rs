@@ -20,7 +20,7 @@ use crate::security::secrets;
 use crate::{PORT, java, run_folder};
 
 const ACLS: &str = "org.apache.kafka.tools.AclCommand";
-const CONFIGS: &str = "kafka.admin.ConfigCommand";
+const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 const SASL_SSL: &str = "SASL_SSL";
 const OTHER_MECHANISM: &str = "SCRAM-SHA-256";
 

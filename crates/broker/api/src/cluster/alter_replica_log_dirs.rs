@@ -43,9 +43,10 @@ pub(crate) async fn run(context: &RequestContext, request: AlterReplicaLogDirsRe
             {
                 tracing::info!("{}-{index} cannot change its data directory: {error}", known.name);
             }
+            let exists = image.topic_by_name(&topic.name).is_some_and(|it| it.partitions.get(index).is_some());
             AlterReplicaLogDirPartitionResult::default()
                 .with_partition_index(*index)
-                .with_error_code(error.map_or(0, |error| code_of(error).code()))
+                .with_error_code(error.map_or(0, |error| code_of(error, exists).code()))
         });
         let result = AlterReplicaLogDirTopicResult::default().with_topic_name(topic.name.clone());
         results.push(result.with_partitions(partitions.collect()));
@@ -54,8 +55,10 @@ pub(crate) async fn run(context: &RequestContext, request: AlterReplicaLogDirsRe
     AlterReplicaLogDirsResponse::default().with_results(results).with_unknown_tagged_fields(fields)
 }
 
-fn code_of(error: MoveError) -> ResponseError {
+fn code_of(error: MoveError, partition_exists: bool) -> ResponseError {
     match error {
+        // Tools repeat the request while a replica is not available, and would wait for a mistyped topic.
+        MoveError::NoReplica if !partition_exists => ResponseError::UnknownTopicOrPartition,
         MoveError::NoDirectory => ResponseError::LogDirNotFound,
         MoveError::NoReplica => ResponseError::ReplicaNotAvailable,
         MoveError::Storage => ResponseError::KafkaStorageError,

@@ -12,7 +12,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
-use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+use metadata::controller::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 use metadata::image::Image;
 use metadata::request::{AlterConfigs, SubmitError};
 use model::{BrokerId, level};
@@ -77,7 +77,7 @@ pub(crate) async fn alter(
         let target = change.map_err(|message| (ResponseError::InvalidRequest.code(), message))?.target;
         match &outcomes {
             Ok(outcomes) => match outcomes.get(&target) {
-                Some(outcome) => outcome.clone().map_err(|error| (error.code(), error.to_string())),
+                Some(outcome) => outcome.clone().map_err(|error| (code_of(&error, &target), error.to_string())),
                 None => Err((ResponseError::UnknownServerError.code(), "no outcome".to_owned())),
             },
             Err(error) => Err((error.code(), error.to_string())),
@@ -86,6 +86,16 @@ pub(crate) async fn alter(
     let outcomes = changes.into_iter().map(outcome);
     let describe = |(code, message)| (code, Some(StrBytes::from_string(message)));
     outcomes.map(|outcome| outcome.err().map_or((error::NONE, None), describe)).collect()
+}
+
+/// Kafka reports an invalid config of a topic or a group as such, but that of a broker as an invalid request.
+fn code_of(error: &AlterConfigsError, target: &ConfigTarget) -> Code {
+    match (error, target) {
+        (AlterConfigsError::InvalidConfig(_), ConfigTarget::Broker(_) | ConfigTarget::AllBrokers) => {
+            ResponseError::InvalidRequest.code()
+        }
+        _ => error.code(),
+    }
 }
 
 /// The topic, broker or group whose configs a request names.

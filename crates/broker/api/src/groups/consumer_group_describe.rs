@@ -63,7 +63,7 @@ fn describe_member(member: DescribedConsumer) -> Member {
         .with_client_id(text(&profile.client_id))
         .with_client_host(text(&profile.client_host))
         .with_subscribed_topic_names(profile.topics.iter().map(|name| TopicName(text(name))).collect())
-        .with_subscribed_topic_regex(maybe_text(&profile.regex))
+        .with_subscribed_topic_regex(Some(maybe_text(&profile.regex).unwrap_or_default()))
         .with_member_type(if profile.classic.is_some() { CLASSIC } else { CONSUMER })
         .with_assignment(assignment(member.assignment))
         .with_target_assignment(assignment(member.target))

@@ -1,4 +1,4 @@
-//! The settings of Kafka 4.3 that have no effect here, and that a starting broker ignores with a notice.
+//! The settings of Kafka 4.4 that have no effect here, and that a starting broker ignores with a notice.
 //!
 //! *Invariants*: no value of one of them asks for more security or durability than Chronik gives without it. Once a
 //! setting is implemented, it moves from this list to the table in `broker`.
@@ -38,6 +38,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         "the coordinator paces its assignors by the size of the group, and matches expressions when topics or ACLs change",
         &[
             "group.consumer.assignment.interval.ms",
+            "group.consumer.assignor.offload.enable",
             "group.consumer.max.assignment.interval.ms",
             "group.consumer.min.assignment.interval.ms",
             "group.consumer.regex.refresh.interval.ms",
@@ -51,6 +52,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         "share groups have one assignor, and keep their state in __consumer_offsets",
         &[
             "group.share.assignment.interval.ms",
+            "group.share.assignor.offload.enable",
             "group.share.assignors",
             "group.share.initialize.retry.interval.ms",
             "group.share.max.assignment.interval.ms",
@@ -73,9 +75,20 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "share groups have no dead-letter topics, and a group that asks for one is refused",
+        &[
+            "errors.deadletterqueue.auto.create.topics.enable",
+            "errors.deadletterqueue.topic.name.prefix",
+            "group.share.dlq.manager.class.name",
+        ],
+    ),
+    (
         "streams groups are not built into Chronik",
         &[
+            "group.streams.acceptable.recovery.lag",
             "group.streams.assignment.interval.ms",
+            "group.streams.assignor.offload.enable",
+            "group.streams.assignors",
             "group.streams.heartbeat.interval.ms",
             "group.streams.initial.rebalance.delay.ms",
             "group.streams.max.assignment.interval.ms",
@@ -83,11 +96,17 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "group.streams.max.session.timeout.ms",
             "group.streams.max.size",
             "group.streams.max.standby.replicas",
+            "group.streams.max.warmup.replicas",
             "group.streams.min.assignment.interval.ms",
             "group.streams.min.heartbeat.interval.ms",
             "group.streams.min.session.timeout.ms",
+            "group.streams.min.task.offset.interval.ms",
             "group.streams.num.standby.replicas",
+            "group.streams.num.warmup.replicas",
+            "group.streams.rack.aware.assignment.tags",
             "group.streams.session.timeout.ms",
+            "group.streams.task.offset.interval.ms",
+            "group.streams.topology.description.plugin.class",
         ],
     ),
     (
@@ -134,6 +153,10 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "remote.log.storage.manager.class.path",
             "remote.log.storage.manager.impl.prefix",
         ],
+    ),
+    (
+        "a closed segment of a tiered topic is uploaded without a delay",
+        &["log.remote.copy.lag.bytes", "log.remote.copy.lag.ms"],
     ),
     (
         "each shard compacts its own logs, up to four shards at a time",
@@ -249,5 +272,8 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         &["unstable.api.versions.enable", "unstable.feature.versions.enable"],
     ),
     ("requests are bounded by their size in bytes (socket.request.max.bytes)", &["max.request.partition.size.limit"]),
-    ("expired producer ids are looked for every few seconds", &["producer.id.expiration.check.interval.ms"]),
+    (
+        "idle producers are forgotten at each check of the retention (log.retention.check.interval.ms)",
+        &["producer.id.expiration.check.interval.ms"],
+    ),
 ];

@@ -27,6 +27,11 @@ pub fn without_effect() -> impl Iterator<Item = (&'static str, &'static str)> {
     ignored::GROUPS.iter().chain(refused::GROUPS).flat_map(|(why, names)| names.iter().map(|name| (*name, *why)))
 }
 
+/// The settings that are ignored whatever their value, each with the reason.
+pub fn always_ignored() -> impl Iterator<Item = (&'static str, &'static str)> {
+    ignored::GROUPS.iter().flat_map(|(why, names)| names.iter().map(|name| (*name, *why)))
+}
+
 /// Why a starting broker ignores this setting; `None` if the broker uses or refuses it.
 pub(crate) fn why_ignored(name: &str, text: &str) -> Option<&'static str> {
     let is_harmless = refused::HARMLESS_VALUES.contains(&(name, &text.replace(' ', "").to_lowercase()));

@@ -1,14 +1,20 @@
-//! The settings of Kafka 4.3 that have no effect here, and that stop the start.
+//! The settings of Kafka 4.4 that have no effect here, and that stop the start.
 //!
 //! *Why*: they concern security, which records are kept and where, or the members of the cluster. An operator would
 //! notice too late that they have no effect.
+
+pub(crate) const NO_RECORD_LIMIT: &str =
+    "a whole batch may have 256 MiB after decompression, and a record has no limit of its own";
 
 /// Values that ask only for what Chronik does anyway. With these, a setting is ignored instead.
 pub(crate) const HARMLESS_VALUES: &[(&str, &str)] = &[
     ("log.cleaner.enable", "true"),
     ("log.segment.delete.delay.ms", "60000"),
+    ("max.decompressed.message.bytes", "2147483639"),
     ("process.roles", "broker,controller"),
     ("process.roles", "controller,broker"),
+    ("sasl.oauthbearer.allow.unverified.audience", "false"),
+    ("sasl.oauthbearer.allow.unverified.issuer", "false"),
     ("transaction.two.phase.commit.enable", "false"),
 ];
 
@@ -104,6 +110,11 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "security.providers",
         ],
     ),
+    (
+        "the issuer and the audience of a token are always checked",
+        &["sasl.oauthbearer.allow.unverified.audience", "sasl.oauthbearer.allow.unverified.issuer"],
+    ),
+    (NO_RECORD_LIMIT, &["max.decompressed.message.bytes"]),
     ("quotas have no plugins", &["client.quota.callback.class"]),
     ("two-phase commit (KIP-939) is not built into Chronik", &["transaction.two.phase.commit.enable"]),
     ("compaction cannot be turned off", &["log.cleaner.enable"]),

@@ -51,7 +51,7 @@ fn why_not(name: &str, text: &str) -> String {
 
 #[test]
 fn every_setting_of_kafka_is_known_once() {
-    let kafka: BTreeSet<&str> = include_str!("testdata/kafka-4.3.1-names.txt").lines().collect();
+    let kafka: BTreeSet<&str> = include_str!("testdata/kafka-4.4.0-names.txt").lines().collect();
     let ours: Vec<&str> = names().collect();
     let once: BTreeSet<&str> = ours.iter().copied().collect();
     assert_eq!(ours.len(), once.len());
@@ -128,7 +128,7 @@ fn defaults_match_kafka_except_for_the_listed_settings() {
     assert_eq!(config.fetch_max_bytes, 55 << 20);
     assert_eq!(config.replica_lag_time_max_ms, 10_000);
     for setting in BrokerConfig::TABLE {
-        let kafka = include_str!("testdata/kafka-4.3.1-defaults.txt")
+        let kafka = include_str!("testdata/kafka-4.4.0-defaults.txt")
             .lines()
             .find_map(|line| line.strip_prefix(&format!("{}=", setting.name)));
         if !OTHER_DEFAULTS.contains(&setting.name) && !OURS.contains(&setting.name) {

@@ -85,7 +85,10 @@ pub fn broker(running: &Running<'_>) -> Vec<Described> {
     let by_flags = by_flags(&running.started_with.process);
     let settings = crate::broker::table().filter(|setting| by_flags.iter().all(|it| it.name != setting.name));
     let mut all: Vec<Described> = settings.map(|setting| of_broker(setting, running)).collect();
+    // As in Kafka, a throttle that is not set is not described.
+    all.retain(|described| described.value.is_some() || !THROTTLES.contains(&described.name));
     all.extend(by_flags);
+    all.extend(ignored_changes(running));
     all.sort_unstable_by_key(|described| described.name);
     all
 }
@@ -116,6 +119,24 @@ fn of_broker(setting: &'static Setting, running: &Running<'_>) -> Described {
         config_type: setting.kind.config_type(),
         documentation: setting.doc.trim_start(),
     }
+}
+
+/// The settings without an effect that clients have set. Tools that manage settings read them back.
+fn ignored_changes(running: &Running<'_>) -> impl Iterator<Item = Described> {
+    crate::broker::always_ignored().filter_map(|(name, why)| {
+        let synonyms = Vec::from_iter(running.changes(name).map(|(source, value)| Synonym { name, value, source }));
+        let Synonym { value, source, .. } = synonyms.first()?.clone();
+        let config_type = ConfigType::String;
+        Some(Described {
+            name,
+            value: Some(value),
+            source,
+            read_only: false,
+            synonyms,
+            config_type,
+            documentation: why,
+        })
+    })
 }
 
 /// Describes the Kafka settings that this broker replaces with flags. Tools read a broker's addresses and directories

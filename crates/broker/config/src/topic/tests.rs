@@ -8,8 +8,8 @@ use crate::process::Machine;
 use crate::running::Running;
 use crate::{Config, Sources};
 
-/// Name, value, and `ok` or Kafka's error message, from `LogConfig.validate` of Kafka 4.3.1.
-const VERDICTS: &str = include_str!("testdata/kafka-4.3.1-verdicts.tsv");
+/// Name, value, and `ok` or Kafka's error message, from `LogConfig.validate` of Kafka 4.4.0.
+const VERDICTS: &str = include_str!("testdata/kafka-4.4.0-verdicts.tsv");
 
 fn verdicts() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
     VERDICTS.lines().map(|line| {
@@ -310,7 +310,10 @@ fn dynamic_broker_configs_are_described_and_take_effect() {
     let of_broker = find(describe::broker(&running), "log.roll.ms");
     assert_eq!((of_broker.source, of_broker.read_only), (Source::DynamicDefaultBroker, false));
     assert!(find(describe::broker(&running), "num.partitions").read_only);
-    assert_eq!(find(describe::broker(&running), "leader.replication.throttled.rate").value, None, "it is not set");
+    assert!(
+        describe::broker(&running).iter().all(|it| it.name != "leader.replication.throttled.rate"),
+        "it is not set"
+    );
     let of_all: Vec<_> = describe::all_brokers(&running).into_iter().map(|it| (it.name, it.value)).collect();
     assert_eq!(of_all, [("log.retention.ms", Some("6".into())), ("log.roll.ms", Some("7".into()))]);
 }
@@ -329,4 +332,10 @@ fn an_importing_topic_has_only_local_retention() {
     let config = effective(&overrides(&set), &BrokerConfig::default());
     assert_eq!((config.is_deleted, config.retention_ms, config.retention_bytes), (false, None, None));
     assert_eq!(config.tiering.map(|it| (it.local_retention_ms, it.local_retention_bytes)), Some((Some(5), Some(7))));
+}
+
+#[test]
+fn a_limit_of_a_record_that_would_not_be_enforced_is_refused() {
+    assert!(validate(RECORD_LIMIT, " 1048576").unwrap_err().contains("a whole batch may have 256 MiB"));
+    assert_eq!(["268435456", "2147483639"].map(|bytes| validate(RECORD_LIMIT, bytes)), [Ok(()), Ok(())]);
 }

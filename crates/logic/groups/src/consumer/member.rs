@@ -65,6 +65,15 @@ impl Current {
         each(&self.assigned).chain(each(&self.revoking)).map(|(place, _)| place)
     }
 
+    /// As [`Current::held`]. Tools must see what a member has yet to give up, because that holds up the rebalance.
+    pub(super) fn held_by_topic(&self) -> Assignment {
+        let mut held = Assignment::new();
+        for (topic, partition) in self.held() {
+            held.entry(topic).or_default().insert(partition);
+        }
+        held
+    }
+
     /// The member epoch in which the member got a partition that it holds.
     pub(super) fn held_since(&self, (topic, partition): (TopicId, i32)) -> Option<i32> {
         [&self.assigned, &self.revoking].into_iter().find_map(|held| held.get(&topic)?.get(&partition)).copied()

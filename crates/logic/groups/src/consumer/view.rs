@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::member::without_epochs;
 use super::{Group, assign};
 use crate::catalog::named;
 use crate::{Assigned, Catalog, DescribedConsumer, DescribedConsumerGroup, MemberStatus};
@@ -14,7 +13,7 @@ impl Group {
             member_id: member.id.clone(),
             member_epoch: member.current.member_epoch,
             profile: member.profile.clone(),
-            assignment: named(catalog, &without_epochs(&member.current.assigned)),
+            assignment: named(catalog, &member.current.held_by_topic()),
             target: named(catalog, &member.target),
         });
         DescribedConsumerGroup {

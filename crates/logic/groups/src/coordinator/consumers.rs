@@ -86,7 +86,8 @@ impl Groups {
         catalog: &dyn Catalog,
         effects: &mut Effects,
     ) {
-        let group = self.check_loaded().and_then(|()| self.consumer(group_id).ok_or(Error::GroupIdNotFound));
+        let group =
+            self.check_member_request(group_id).and_then(|()| self.consumer(group_id).ok_or(Error::GroupIdNotFound));
         let response = Response::DescribeConsumerGroup(group.map(|group| group.describe(catalog)));
         effects.answer_after(ticket, response, self.read_at(Some(group_id)));
     }

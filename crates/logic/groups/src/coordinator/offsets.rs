@@ -153,7 +153,8 @@ impl Groups {
     }
 
     fn delete_each(&self, request: &DeleteOffsets<'_>, records: &mut Vec<Record>) -> Result<Vec<TopicResult>, Error> {
-        let entry = self.entries.get(request.group_id).ok_or(Error::GroupIdNotFound)?;
+        let missing = if request.group_id.is_empty() { Error::InvalidGroupId } else { Error::GroupIdNotFound };
+        let entry = self.entries.get(request.group_id).ok_or(missing)?;
         let subscriptions = entry.group.subscriptions();
         if subscriptions == Subscriptions::Private {
             return Err(Error::NonEmptyGroup);

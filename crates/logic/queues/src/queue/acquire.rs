@@ -103,6 +103,11 @@ impl Queue {
             if grant.record_count == 0 {
                 grant.poison_suspicion = self.poison_suspicion(&next);
                 grant.suspected_records_max = room;
+                if grant.poison_suspicion.is_some() {
+                    self.suspects_max = self.suspects_to_halve(&next);
+                } else if self.suspects_max > 0 && self.spans.iter().all(|it| self.poison_suspicion(it).is_none()) {
+                    self.suspects_max = 0;
+                }
             }
             let records = room.min(count(&(start..next.offsets.end.min(batch.end).min(read.end))));
             let offsets = start..start + records as i64;
@@ -137,13 +142,17 @@ impl Queue {
             Some(_) if grant.record_count > 0 => wanted.min(grant.suspected_records_max - grant.record_count),
             Some(PoisonSuspicion { excludes_other_partitions: true, .. }) if !demand.is_first => 0,
             Some(PoisonSuspicion { fetch_size_halvings, .. }) => {
-                let alike = self
-                    .lockable_spans_from(next.offsets.start, 0)
-                    .take_while(|it| self.poison_suspicion(it) == poison_suspicion);
-                let suspects: usize = alike.map(|span| count(&span.offsets)).sum();
-                suspects.min(wanted).unbounded_shr(fetch_size_halvings).max(1)
+                self.suspects_to_halve(next).min(demand.records_max).unbounded_shr(fetch_size_halvings).clamp(1, wanted)
             }
         }
+    }
+
+    /// The number of records of which a fetch that begins with the suspected span `next` gets a half, a quarter and so on.
+    fn suspects_to_halve(&self, next: &Span) -> usize {
+        let suspicion = self.poison_suspicion(next);
+        let alike =
+            self.lockable_spans_from(next.offsets.start, 0).take_while(|it| self.poison_suspicion(it) == suspicion);
+        alike.map(|span| count(&span.offsets)).sum::<usize>().max(self.suspects_max)
     }
 
     fn free_locks(&self) -> usize {

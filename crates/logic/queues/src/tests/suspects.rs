@@ -78,7 +78,13 @@ fn jobs_that_fail_by_themselves_share_their_polls_with_other_partitions() {
 #[test]
 fn jobs_come_in_halves_after_an_outage_whatever_their_batches() {
     let backlog = Backlog { partitions: 3, jobs: 128, delivery_limit: 5 };
-    assert_eq!(backlog.drain(releasing(|job| job.delivery <= 3)), (3 + 8, 0));
+    assert_eq!(backlog.drain(releasing(|job| job.delivery <= 3)), (3 + 2, 0));
+}
+
+#[test]
+fn each_further_delivery_takes_twice_as_many_polls_until_the_last() {
+    let backlog = Backlog { partitions: 1, jobs: 256, delivery_limit: 10 };
+    assert_eq!(backlog.drain(releasing(|_| true)), (5 + 2 + 4 + 8 + 16 + 256, 256));
 }
 
 #[test]
