@@ -71,9 +71,7 @@ fn a_refused_or_only_validated_log_level_changes_nothing() {
 #[ignore = "needs cargo xtask tools"]
 fn kafka_configs_changes_and_describes_log_levels() {
     let broker = Broker::start();
-    let run = |it: &str| {
-        run_tool("org.apache.kafka.tools.ConfigCommand", &broker.bootstrap(), &format!("--broker-logger 1 {it}"))
-    };
+    let run = |it: &str| run_tool("ConfigCommand", &broker.bootstrap(), &format!("--broker-logger 1 {it}"));
     run("--alter --add-config root=WARN,chronik.shard=DEBUG,storage=TRACE");
     run("--alter --delete-config storage");
     let described = run("--describe");

@@ -4,7 +4,7 @@ use crate::support::clients::{Output, kafka_tool, run, run_tool, succeed};
 use crate::support::load::{LIMIT, Record, offsets, produce};
 use crate::support::{fresh_name, shared};
 
-const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
+const CONFIGS: &str = "ConfigCommand";
 
 fn refusal(class: &str, bootstrap: &str, arguments: &str) -> Output {
     let output = run(&mut kafka_tool(class, &format!("--bootstrap-server {bootstrap} {arguments}")), b"", 3 * LIMIT);

@@ -4,7 +4,7 @@ use super::rig::{ACLS, SASL, Secured, password};
 use crate::support::access::{LOGIN_FAILED, TOPIC_DENIED};
 use crate::support::clients::run_tool;
 
-const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
+const CONFIGS: &str = "ConfigCommand";
 
 fn start() -> Secured {
     let broker = Secured::new(SASL).with(&ACLS).shards(1).started();

@@ -23,13 +23,11 @@ pub(crate) struct Output {
     pub stderr: String,
 }
 
-/// The command for `org.apache.kafka.tools.<class>`, or for a class of `kafka.` with its full name. The arguments are
-/// separated by spaces.
+/// The command for `org.apache.kafka.tools.<class>`. The arguments are separated by spaces.
 pub(crate) fn kafka_tool(class: &str, arguments: &str) -> Command {
-    let package = if class.starts_with("kafka.") { "" } else { "org.apache.kafka.tools." };
     let (jars, mut java) = (installed("kafka-tools"), program("java"));
     java.arg(format!("@{}/tool.flags", jars.display())).arg("-cp").arg(jars.join("*"));
-    java.arg(format!("{package}{class}")).args(arguments.split_whitespace());
+    java.arg(format!("org.apache.kafka.tools.{class}")).args(arguments.split_whitespace());
     java
 }
 

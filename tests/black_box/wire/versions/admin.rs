@@ -27,7 +27,9 @@ impl Client {
 
     pub(super) fn alter_replica_log_dirs(&mut self) {
         let (name, dir) = (self.name(), log_dirs::describe(&mut self.wire).remove(0).path);
-        for (path, partition, error) in [(&*dir, 0, 0), (&*dir, NO_PARTITION, 9), ("/nowhere".as_ref(), 0, 57)] {
+        for (path, partition, error) in
+            [(&*dir, 0, 0), (&*dir, NO_PARTITION, UNKNOWN_TOPIC_OR_PARTITION), ("/nowhere".as_ref(), 0, 57)]
+        {
             let results = self.ask(&requests::move_to_log_dir(&path.to_string_lossy(), &name, &[partition])).results;
             assert_eq!((&results[0].topic_name, results[0].partitions[0].error_code), (&name, error));
         }

@@ -126,10 +126,11 @@ fn check_python(files: &[PathBuf]) -> Result<()> {
     ruff("B,E,F,I", &tests).and(ruff("ANN,B,E,F,I", &annotated)).and(run(mypy.args(&annotated)))
 }
 
-/// Compiles the files with all lints. A file beside a `pom.xml` is left out: it needs jars that only its own test suite
-/// downloads.
+/// Compiles the files with all lints. A file in a folder with a `pom.xml`, or below one, is left out: it needs jars that
+/// only its own test suite downloads.
 fn check_java(files: &[PathBuf]) -> Result<()> {
-    let has_own_jars = |file: &Path| workspace::root().join(file).with_file_name("pom.xml").exists();
+    let has_own_jars =
+        |file: &Path| file.ancestors().any(|folder| workspace::root().join(folder).join("pom.xml").exists());
     kafka::compile(files.iter().filter(|file| !has_own_jars(file)), tempfile::tempdir()?.path())
 }
 
