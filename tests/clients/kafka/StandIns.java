@@ -36,11 +36,13 @@ final class StandIns {
 
     /** Changes what the test has set, before Settings.java picks what Chronik serves. */
     static void changeGivenSettings(Map<String, String> given) {
-        // Chronik ignores the first of each pair. Producers expire at the check of retention, and all quotas have the
-        // same windows.
-        Map.of("producer.id.expiration.check.interval.ms", "log.retention.check.interval.ms",
-                "controller.quota.window.num", "quota.window.num")
-            .forEach((ignored, deciding) -> given.computeIfAbsent(deciding, unused -> given.get(ignored)));
+        // Chronik ignores this interval, because producers expire at the check of retention.
+        given.computeIfAbsent("log.retention.check.interval.ms",
+            unused -> given.get("producer.id.expiration.check.interval.ms"));
+        // Chronik ignores this number, because all quotas have the same windows. It saves up for one window less than
+        // Kafka's controller does.
+        String windows = given.get("controller.quota.window.num");
+        if (windows != null) given.putIfAbsent("quota.window.num", "" + (Integer.parseInt(windows) + 1));
         // This authorizer denies one user and allows the anonymous one. The standard authorizer does the same here.
         given.replace("authorizer.class.name", "kafka.server.AlterCredentialsTest$TestStandardAuthorizer",
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
@@ -148,6 +150,11 @@ final class StandIns {
         Detours.Body waitASecond = (self, arguments) -> Glue.done(() -> Thread.sleep(1000));
         Detours.replace(quotas, "waitForQuotaUpdate", waitASecond);
         Detours.replace("kafka.server.ControllerMutationQuotaTest", "waitUserQuota", waitASecond);
+        // They read that metric in a busy loop, which would starve the client and the broker on a small machine.
+        Detours.replace(quotas + "$", "metricValue", (self, arguments) -> {
+            Thread.sleep(1);
+            return Detours.ORIGINAL;
+        });
         Detours.replace(quotas, "throttleMetric", (self, arguments) -> {
             QuotaTestClients clients = (QuotaTestClients) self;
             boolean produces = arguments[0].toString().equalsIgnoreCase("produce");

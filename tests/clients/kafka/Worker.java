@@ -16,8 +16,10 @@ import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import javax.security.auth.login.Configuration;
 import org.apache.kafka.common.security.JaasUtils;
+import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.platform.commons.annotation.Testable;
 import org.junit.platform.commons.support.AnnotationSupport;
@@ -80,8 +82,8 @@ final class Worker {
     }
 
     private static void list(Class<?> type) {
-        // The harness of the Scala tests only looks for threads before all tests.
-        boolean sharesCluster = methods(type, BeforeAll.class).stream()
+        // The harness of the Scala tests only looks for threads before and after all tests.
+        boolean sharesCluster = Stream.of(BeforeAll.class, AfterAll.class).flatMap(it -> methods(type, it).stream())
             .anyMatch(method -> !method.getDeclaringClass().getName().equals("kafka.server.QuorumTestHarness"));
         List<String> names = methods(type, Testable.class).stream().map(Method::getName).distinct().toList();
         if (names.isEmpty()) throw new IllegalArgumentException(type + " has no tests");
