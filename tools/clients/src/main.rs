@@ -3,9 +3,9 @@
 //! program.
 //!
 //! Owns: the list of suites, and the verdict. Each suite has a module, which installs and runs it.
-//! Invariants: every test must pass, unless `tests/clients/skips.txt` says why it is left out; only a suite that passed
-//!   is written into the table.
-//! Why the gate runs only a few of these tests: running all suites takes about an hour.
+//! Invariants: every test must pass, unless `tests/clients/skips.txt` or its suite says why it is left out; only a suite
+//!   that passed is written into the table.
+//! Why the gate runs only a few of these tests: running all suites takes about two hours.
 
 #![expect(unsafe_code, reason = "enters a new network namespace")]
 
@@ -16,6 +16,7 @@ mod exactly_once;
 mod flink;
 mod go;
 mod java;
+mod kafka_own;
 mod kafka_tools;
 mod kcat;
 mod librdkafka;
@@ -83,6 +84,9 @@ struct Options {
     /// brokers choose their number.
     #[arg(long, default_value_t = 8, conflicts_with = "quick", value_parser = clap::value_parser!(u32).range(1..=1024))]
     shards: u32,
+    /// Flags for the program that runs Kafka's own tests, such as --continue; see `--only kafka -- --help`.
+    #[arg(last = true, value_name = "FLAG", requires = "only")]
+    kafka_flags: Vec<String>,
     #[command(subcommand)]
     task: Option<Task>,
 }
@@ -114,7 +118,8 @@ struct Suite {
 const OWN: &str = "own tests";
 const OURS: &str = "what applications do";
 
-const SUITES: [Suite; 14] = [
+const SUITES: [Suite; 15] = [
+    Suite { client: kafka_own::NAME, about: OWN, install: kafka_own::install, run: kafka_own::run },
     Suite { client: "librdkafka", about: OWN, install: librdkafka::install, run: librdkafka::run },
     Suite { client: share::NAME, about: "own tests of share groups", install: share::install, run: share::run },
     Suite { client: "kafka-tools", about: OURS, install: kafka_tools::install, run: kafka_tools::run },
@@ -131,8 +136,9 @@ const SUITES: [Suite; 14] = [
     Suite { client: "franz-go", about: OWN, install: |_| go::FRANZ.install(), run: go::run_franz },
 ];
 
-/// Sarama's tests have no setting for a login, and the commands of the guide to MirrorMaker are for plain text.
-const ONLY_PLAIN: [&str; 2] = ["sarama", "mirror-maker"];
+/// Sarama's tests have no setting for a login, the commands of the guide to MirrorMaker are for plain text, and Kafka's
+/// tests choose their own protocols.
+const ONLY_PLAIN: [&str; 3] = ["sarama", "mirror-maker", kafka_own::NAME];
 
 struct Test {
     name: String,
@@ -143,7 +149,11 @@ struct Test {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Outcome {
     Passed,
+    /// The test failed beside others, and then passed alone.
+    PassedAlone,
     Failed,
+    /// The suite has left the test out, for this reason.
+    LeftOut(String),
     /// The test skipped itself, for this reason.
     SkippedItself(String),
 }
@@ -152,6 +162,8 @@ impl fmt::Display for Test {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.outcome {
             Outcome::Passed => write!(f, "{}: passed", self.name),
+            Outcome::PassedAlone => write!(f, "{}: passed only alone, see {}", self.name, self.log.display()),
+            Outcome::LeftOut(reason) => write!(f, "{}: left out ({reason})", self.name),
             Outcome::Failed => write!(f, "{}: FAILED, see {}", self.name, self.log.display()),
             Outcome::SkippedItself(reason) => write!(f, "{}: SKIPPED ITSELF ({reason})", self.name),
         }
@@ -178,12 +190,13 @@ fn run(options: &Options) -> Result<()> {
     }
     begin(if options.quick { "quick" } else { options.only.first().map_or("all", String::as_str) }, options.secure)?;
     selection::choose(&options.test);
+    kafka_own::choose_flags(&options.kafka_flags);
     if options.quick {
         return run_quick();
     }
     SHARDS.get_or_init(|| options.shards);
     let can_run = |client: &str| !options.secure || !ONLY_PLAIN.contains(&client);
-    ensure!(options.only.iter().all(|name| can_run(name)), "{} run without --secure only", ONLY_PLAIN.join(" and "));
+    ensure!(options.only.iter().all(|name| can_run(name)), "{} run without --secure only", ONLY_PLAIN.join(", "));
     let chosen =
         SUITES.iter().filter(|suite| options.only.is_empty() || options.only.iter().any(|name| name == suite.client));
     let installed: Vec<(&Suite, String)> = chosen
@@ -201,8 +214,8 @@ fn run(options: &Options) -> Result<()> {
             Protocol::Plaintext => suite.client.to_owned(),
             protocol => format!("{}, {}", suite.client, protocol.name()),
         };
-        let skips = skips::of(&[suite.client, &client])?;
-        let tests = match (suite.run)(suite.client, &skips) {
+        let mut skips = skips::of(&[suite.client, &client])?;
+        let mut tests = match (suite.run)(suite.client, &skips) {
             Ok(tests) => tests,
             Err(error) => {
                 println!("== {}: {error:#}", suite.client);
@@ -211,22 +224,29 @@ fn run(options: &Options) -> Result<()> {
             }
         };
         ensure!(!tests.is_empty(), "{} has no such test", suite.client);
-        let bad: Vec<&Test> = tests.iter().filter(|test| test.outcome != Outcome::Passed).collect();
-        let (passed, seconds) = (tests.len() - bad.len(), started.elapsed().as_secs());
+        kafka_own::move_left_out(suite.client, &mut tests, &mut skips);
+        tests.iter().filter(|test| test.outcome == Outcome::PassedAlone).for_each(|test| println!("{test}"));
+        let count = |outcome: Outcome| tests.iter().filter(|test| test.outcome == outcome).count();
+        let row = table::Row {
+            client: &client,
+            about: suite.about,
+            version: &version,
+            passed: count(Outcome::Passed),
+            passed_alone: count(Outcome::PassedAlone),
+            skips: &skips,
+        };
+        let bad =
+            Vec::from_iter(tests.iter().filter(|it| ![Outcome::Passed, Outcome::PassedAlone].contains(&it.outcome)));
         println!(
-            "== {}: {passed} passed, {} failed, {} left out, in {seconds} s",
+            "== {}: {} passed, {} failed, {} left out, in {} s",
             suite.client,
+            row.passes(),
             bad.len(),
-            skips.len()
+            skips.len(),
+            started.elapsed().as_secs()
         );
-        if bad.is_empty() && options.test.is_empty() {
-            table::write(&table::Row {
-                client: &client,
-                about: suite.about,
-                version: &version,
-                passed,
-                skips: &skips,
-            })?;
+        if bad.is_empty() && options.test.is_empty() && kafka_own::is_whole_run() {
+            table::write(&row)?;
         }
         failures.extend(bad.into_iter().map(|test| format!("{} {test}", suite.client)));
     }

@@ -20,7 +20,18 @@ pub(crate) struct Row<'a> {
     pub about: &'a str,
     pub version: &'a str,
     pub passed: usize,
+    /// Those that failed beside other tests, and passed when they were repeated alone.
+    pub passed_alone: usize,
     pub skips: &'a [Skip],
+}
+
+impl Row<'_> {
+    pub(crate) fn passes(&self) -> String {
+        match self.passed_alone {
+            0 => self.passed.to_string(),
+            alone => format!("{} (and {alone} only alone)", self.passed),
+        }
+    }
 }
 
 /// Writes a client's row to the table, replacing any existing row for that client.
@@ -42,7 +53,7 @@ fn with_row(page: &str, row: &Row) -> Option<String> {
         .filter(|line| !line.starts_with(&own))
         .map(str::to_owned)
         .collect();
-    rows.push(format!("{own} {} | {} | {} | {} |", row.version, row.about, row.passed, left_out(row.skips)));
+    rows.push(format!("{own} {} | {} | {} | {} |", row.version, row.about, row.passes(), left_out(row.skips)));
     rows.sort_by_key(|row| row.to_lowercase());
     Some(format!("{before}{BEGIN}{HEAD}{}\n\n{END}{after}", rows.join("\n")))
 }
@@ -64,7 +75,7 @@ mod tests {
         let page = format!("above\n{BEGIN}{HEAD}| b | 1 | x | 7 |  |\n| c | 1 | x | 2 |  |\n\nnote\n{END}below\n");
         let skip = |reason: &str| Skip { client: "b".into(), test: "t".into(), reason: reason.into() };
         let skips = [skip("TLS"), skip("ACLs"), skip("TLS")];
-        let row = Row { client: "b", about: "its tests", version: "2", passed: 8, skips: &skips };
+        let row = Row { client: "b", about: "its tests", version: "2", passed: 8, passed_alone: 0, skips: &skips };
         let expected = format!(
             "above\n{BEGIN}{HEAD}| b | 2 | its tests | 8 | ACLs (1), TLS (2) |\n| c | 1 | x | 2 |  |\n\n{END}below\n"
         );
