@@ -18,7 +18,7 @@ use super::elapsed_s;
 use super::progress::ProgressLine;
 use crate::bottleneck::Observer;
 use crate::client::Plan;
-use crate::clock::now_ns;
+use crate::clock::{nanoseconds, now_ns};
 use crate::figures::{Counts, Figures, SharedRecorder, merged};
 use crate::group::{self, Connections, Coordinators, SESSION_TIMEOUT_MS_MAX};
 use crate::load::{Load, Step, Window};
@@ -177,9 +177,23 @@ impl<'a> Committers<'a> {
                 self.slots[place].pending = None;
                 let outcome = self.slots[place].receive();
                 self.finish(place, group, due_ns, outcome, recorder)?;
+            } else if now_ns().saturating_sub(due_ns) > nanoseconds(self.plan.options.timeout) {
+                self.give_up(place, group, recorder);
             }
         }
         Ok(())
+    }
+
+    /// Counts a commit as failed whose coordinator is silent. Another broker may coordinate the group by now.
+    fn give_up(&mut self, place: usize, group: usize, recorder: &SharedRecorder) {
+        let (slot, group) = (&mut self.slots[place], &mut self.groups[group]);
+        slot.pending = None;
+        slot.connections.close(&slot.last_coordinator);
+        self.idle.push(place);
+        recorder.lock().on_failure("NotAnswered", 1);
+        if let Some(coordinator) = self.coordinators.find_again(&group.member) {
+            group.coordinator = coordinator;
+        }
     }
 
     /// Records the outcome of a commit. If the coordinator has failed or moved, first retries on the new coordinator.

@@ -161,3 +161,15 @@ fn a_broker_that_stands_still_is_seen_in_the_tail_of_a_run_that_keeps_its_rate()
     assert!(run["msgs_per_s"].as_f64() <= Some(200.0) && !verdict.to_string().contains("no long tail"), "{verdict}");
     assert!(verdict["cause"] != "drive" && verdict["cause"] != "follower", "{verdict}");
 }
+
+#[test]
+fn commits_to_a_frozen_coordinator_end() {
+    let rig = Rig::new(28_500, 1);
+    let mut bench = rig.start("--mode commit --client raw --concurrency 1 --duration 2s --timeout 1s");
+    await_line(&mut bench, "measured");
+    let broker = Pid::from_raw(rig.cluster.brokers[0].pid().unwrap() as i32).unwrap();
+    kill_process(broker, Signal::STOP).unwrap();
+    let outcome = outcome(bench);
+    kill_process(broker, Signal::CONT).unwrap();
+    assert!(outcome.is_err());
+}

@@ -91,3 +91,13 @@ fn the_headline_is_the_median_run_of_the_highest_rate_that_was_kept() {
     assert_eq!(headline.text(), "--rate=200 on a: a p99 of 5.00 ms at 200 records/s, the highest rate that was kept");
     assert_eq!(headline.next_higher.and_then(|run| run.offered_per_s), Some(400.0));
 }
+
+#[test]
+fn neither_smaller_records_nor_a_failed_repeat_head_the_page() {
+    let mut results = results("--target a=x:1 --rate 200kB --sweep message-size=100,500,1000 --repeat 3");
+    for (run, p99_ms) in results.runs.iter_mut().zip([30.0, 1.0, 8.0].into_iter().cycle()) {
+        run.figures.p99_ms = Some(p99_ms);
+    }
+    results.runs[1].figures.unsent = 1;
+    assert!(results.headlines()[0].text().starts_with("--message-size=1000 on a: a p99 of 8.00 ms"));
+}
