@@ -41,8 +41,11 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
     }
     let (brokers_left, domains) = (staying.len(), Domains::of(image));
     let left = Left::of(image, &domains, broker, &staying);
+    // The broker may be the only heir of others in its site that leave too.
+    let leaves = |id: &BrokerId| !stays(id) && domains.location(*id).site == domains.location(broker).site;
+    let leaving = Vec::from_iter(image.brokers().keys().copied().filter(leaves).chain([broker]));
     let mut obstacles = Vec::new();
-    if let Some(topics) = topics_with(image, broker, |_, it| it.target().len() > brokers_left) {
+    if let Some(topics) = topics_with(image, &leaving, |_, it| it.target().len() > brokers_left) {
         obstacles.push(format!(
             "the replication factor of {topics} is higher than the {brokers_left} broker(s) that would be left: add a broker first"
         ));
@@ -51,7 +54,7 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
     let leaves_site = |topic: &Topic, it: &Partition| {
         (left.near(it).0 + 1..=brokers_left).contains(&it.target().len()) && is_unplaced(topic)
     };
-    if let Some(topics) = topics_with(image, broker, leaves_site) {
+    if let Some(topics) = topics_with(image, &leaving, leaves_site) {
         obstacles.push(format!(
             "replicas of {topics} would have to go to another site: add a broker to this one, or set a {PLACEMENT} first"
         ));
@@ -74,7 +77,7 @@ fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String>
         let used = || BTreeSet::from_iter(it.target().iter().filter_map(|id| domains.location(*id).rack)).len();
         (racks + 1..=brokers).contains(&it.target().len()) && used() > racks
     };
-    if let Some(topics) = topics_with(image, broker, loses_rack) {
+    if let Some(topics) = topics_with(image, &leaving, loses_rack) {
         obstacles.push(format!("the replicas of {topics} are in more racks than would be left"));
     }
     let voters: Vec<BrokerId> = image.voters().values().map(|voter| voter.node_id).filter(stays).collect();
@@ -120,10 +123,11 @@ impl<'a> Left<'a> {
     }
 }
 
-/// Names the topics that have such a partition on the broker: the first few, and the number of the others.
-fn topics_with(image: &Image, broker: BrokerId, is_such: impl Fn(&Topic, &Partition) -> bool) -> Option<String> {
-    let has_such =
-        |topic: &Topic| topic.partitions.values().any(|it| it.target().contains(&broker) && is_such(topic, it));
+/// Names the topics that have such a partition on one of the brokers: the first few, and the number of the others.
+fn topics_with(image: &Image, brokers: &[BrokerId], is_such: impl Fn(&Topic, &Partition) -> bool) -> Option<String> {
+    let has_such = |topic: &Topic| {
+        topic.partitions.values().any(|it| it.target().iter().any(|id| brokers.contains(id)) && is_such(topic, it))
+    };
     let mut topics = image.listed_topics().filter(|topic| has_such(topic));
     let named: Vec<&str> = topics.by_ref().take(3).map(|topic| &*topic.name).collect();
     match topics.count() {

@@ -46,6 +46,14 @@ fn neither_a_drain_nor_a_rebuild_takes_a_topic_to_another_site() {
 }
 
 #[test]
+fn the_last_heir_of_a_draining_broker_cannot_be_drained_too() {
+    let mut rig = Rig::new(&["east/a", "west/a", "third/a", "east/b", "east/c", "west/b"]);
+    rig.pin("pair", 1, &[1, 4]);
+    rig.set(Some(4), DRAINING, "true").unwrap();
+    assert!(rig.set(Some(5), DRAINING, "true").unwrap_err().contains("replicas of pair would have to go"));
+}
+
+#[test]
 fn votes_in_another_site_let_neither_a_drain_nor_a_rebuild_take_a_topic_there() {
     let mut rig = Rig::new(&["east/a", "west/a", "third/a", "east/b", "east/c", "west/b"]);
     rig.create(&["orders"], 1, 3);
