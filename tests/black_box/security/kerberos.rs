@@ -179,3 +179,17 @@ fn the_check_finds_a_key_in_the_realm_that_the_settings_give_the_host() {
         assert_eq!(report.contains("has no key for"), is_missed, "{report}");
     }
 }
+
+#[test]
+#[ignore = "needs cargo xtask tools"]
+fn a_broker_in_the_own_realm_is_found_although_the_settings_give_its_host_another() {
+    let kdc = Kdc::start();
+    kdc.add("kafka/localhost");
+    let broker = secured(&kdc, SASL).started();
+    let settings = kdc.files.read("krb5.conf") + "[domain_realm]\nlocalhost = ELSEWHERE.TEST\n";
+    kdc.files.write("krb5.conf", &settings);
+    kdc.files.write("ours.properties", "security.protocol=SASL_PLAINTEXT\nsasl.kerberos.keytab=admin.keytab");
+    let mut list = kdc.prepare(Command::new(cli()));
+    list.args(["topic", "list", "--command-config", "ours.properties", "-b"]);
+    succeed_with_input(list.arg(broker.bootstrap().replace(HOST, "localhost")), b"");
+}

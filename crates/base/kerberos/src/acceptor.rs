@@ -66,7 +66,8 @@ impl Acceptor {
     pub fn setup_warnings(&self, host: &str) -> Vec<String> {
         let Acceptor { service_name: service, keytab, .. } = self;
         let mut warnings = Vec::new();
-        if Name::of_exact_host(service, host).and_then(|name| acquire_service_credential(keytab, &name)).is_err() {
+        let names = Name::of_exact_host(service, host).unwrap_or_default();
+        if names.iter().all(|name| acquire_service_credential(keytab, name).is_err()) {
             let keytab = shown(keytab);
             warnings
                 .push(format!("the keytab {keytab} has no key for {service}/{host}; add one for this advertised host"));

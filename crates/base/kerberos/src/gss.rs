@@ -112,10 +112,13 @@ impl Name {
         Name::import(text, PRINCIPAL_NAME_OID)
     }
 
-    /// The principal `SERVICE/HOST`, in the realm of the host as it is written, and not of its canonical name in DNS.
-    pub(crate) fn of_exact_host(service: &str, host: &str) -> Result<Name, Error> {
+    /// The principals `SERVICE/HOST` for the host as it is written, and not for its canonical name in DNS. The first is in
+    /// the realm that `krb5.conf` gives the host. For the last, the library starts at the own realm.
+    pub(crate) fn of_exact_host(service: &str, host: &str) -> Result<Vec<Name>, Error> {
         let host = host.to_lowercase();
-        Name::of_principal(&format!("{service}/{host}@{}", realm_of_host(&host)?))
+        let mut realms = vec![realm_of_host(&host)?, String::new()];
+        realms.dedup();
+        realms.iter().map(|realm| Name::of_principal(&format!("{service}/{host}@{realm}"))).collect()
     }
 
     /// Imports a host-based service name, `SERVICE@HOST`. The library may replace the host with its canonical name in

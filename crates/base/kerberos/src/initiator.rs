@@ -52,21 +52,24 @@ impl Initiator {
         }
         let service = &self.service;
         // Try the host as it is written, as the Java client does, and then its canonical name, as librdkafka does.
-        let error = match self.begin_with_service(Name::of_exact_host(service, host)?) {
-            Ok(begun) => return Ok(begun),
-            Err(error) => error,
-        };
-        match error.kerberos_code() {
-            Some(PREAUTHENTICATION_FAILED) => {
-                refusals.push(Refusal { initiator: self.clone(), keytab_changed, error: error.clone() });
-                Err(error)
-            }
-            Some(KDC_UNREACHABLE | CLIENT_REVOKED) => Err(error),
-            _ => {
-                let canonical = Name::of_service(&format!("{service}@{host}"))?;
-                self.begin_with_service(canonical).map_err(|_| self.clarify_error(error, host))
+        let mut names = Name::of_exact_host(service, host)?;
+        names.push(Name::of_service(&format!("{service}@{host}"))?);
+        let mut errors = Vec::new();
+        for name in names {
+            let error = match self.begin_with_service(name) {
+                Ok(begun) => return Ok(begun),
+                Err(error) => error,
+            };
+            match error.kerberos_code() {
+                Some(PREAUTHENTICATION_FAILED) => {
+                    refusals.push(Refusal { initiator: self.clone(), keytab_changed, error: error.clone() });
+                    return Err(error);
+                }
+                Some(KDC_UNREACHABLE | CLIENT_REVOKED) => return Err(error),
+                _ => errors.push(error),
             }
         }
+        Err(self.clarify_error(errors.swap_remove(0), host))
     }
 
     /// The principal as which this client logs in.
