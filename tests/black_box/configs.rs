@@ -11,6 +11,8 @@ use crate::support::load::{LIMIT, create_topic};
 use crate::support::shared;
 use crate::support::wire::{APPEND, BROKER, DELETE, SET, SUBTRACT, TOPIC, Wire, batch};
 
+/// The type of resource.
+const GROUP: i8 = 32;
 /// Error codes.
 const MESSAGE_TOO_LARGE: i16 = 10;
 const INVALID_REQUEST: i16 = 42;
@@ -81,6 +83,11 @@ fn settings_changed_at_runtime_apply_at_once_and_after_a_restart() {
     assert_eq!(described.value.as_deref(), Some("16"));
     let ours = run(Command::new(cli()).args(["config", "set", "num.io.threads=8", "-b", &bootstrap]), b"", LIMIT);
     assert!(!ours.status.success() && ours.stderr.contains("does nothing here"), "{}", ours.stderr);
+    let throttle = ["config", "get", "leader.replication.throttled.rate", "-b", &bootstrap];
+    assert_eq!(run(Command::new(cli()).args(throttle), b"", LIMIT).stdout, "-\n");
+    for resource in [TOPIC, GROUP] {
+        assert_eq!(Wire::connect(&bootstrap).alter_config((resource, ""), SET, "retention.ms", "1").0, INVALID_REQUEST);
+    }
     let unknown = broker.move_replica("no-such-topic", 0, &broker.data_dir());
     assert_eq!(unknown, kafka_protocol::ResponseError::UnknownTopicOrPartition.code());
     broker.stop(LIMIT);

@@ -26,7 +26,7 @@ fn a_hidden_topic_is_waited_for_and_an_unreadable_one_holds_up_no_other() {
     eventually(LIMIT, "the copy goes on", || (it.here.offsets("t") == (0, 2)).then_some(()));
 
     it.from.run("acl add --user * --operation describe,describe-configs --topic t");
-    it.ends("copy --dry-run --no-access", 3, "topic t: Kafka: partition t-0: this user lacks an ACL");
+    it.ends("copy --dry-run --no-access", 3, "topic t: Kafka: partition t-0: the user there lacks an ACL");
     let topics = verified(&it);
     assert_eq!([&topics[0]["not_compared"], &topics[1]["equal"]], [2, 1], "{topics}");
     it.from.feed("produce u", "b");

@@ -5,6 +5,7 @@ mod risk;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use config::topic::describe::THROTTLES;
 use kafka_client::cluster::{Cluster, only};
 use kafka_client::{Client, RETRY_PAUSE, check, requests, text};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
@@ -119,6 +120,12 @@ impl Resource<'_> {
             check("cannot read the configs", found.error_code, found.error_message.as_ref()).map(|()| found.configs)
         })?;
         let mut configs = Vec::from_iter(found.iter().map(|it| Config::of(it, &found)));
+        if matches!(self, Resource::Broker(_)) && names.is_none() {
+            let unset = THROTTLES.into_iter().filter(|name| found.iter().all(|it| it.name.as_str() != *name));
+            let without_value =
+                |name: &str| Config { name: name.to_owned(), value: None, source: "default", layers: Vec::new() };
+            configs.extend(unset.map(without_value));
+        }
         configs.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(configs)
     }

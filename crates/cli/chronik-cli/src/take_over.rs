@@ -215,11 +215,13 @@ fn check_target(broker: &mut Client) -> Result<()> {
 
 /// Says which cluster a failure is of.
 fn in_kafka(failure: Failure) -> Failure {
-    failure.reworded(|text| match text.split_once(" lacks an ACL on ") {
+    failure.reworded(|text| match text.split_once("this user lacks an ACL on ") {
         // The usual advice is for Chronik's ACLs.
         Some((what, rest)) => {
             let resource = rest.split(" (").next().unwrap_or(rest);
-            format!("Kafka: {what} lacks an ACL on {resource} (see \"Logins\" in docs/start/migration.md)")
+            format!(
+                "Kafka: {what}the user there lacks an ACL on {resource} (see \"Logins\" in docs/start/migration.md)"
+            )
         }
         None => format!("Kafka: {text}"),
     })

@@ -24,7 +24,7 @@ pub enum Failure {
 impl Failure {
     /// Whether an ACL is the cause.
     pub fn is_denial(&self) -> bool {
-        matches!(self, Failure::Final(text) if text.contains("this user lacks an ACL"))
+        matches!(self, Failure::Final(text) if text.contains("this user lacks an ACL on "))
     }
 
     /// The same kind of failure in other words.

@@ -81,8 +81,10 @@ impl Client {
             );
         }
         for (value, error) in [(Some(1000.0), INVALID_REQUEST), (None, 0)] {
-            let of_nobody = requests::alter_quota(&[("user", Some(""))], "consumer_byte_rate", value);
-            assert_eq!(self.ask(&of_nobody).entries[0].error_code, error);
+            for kind in ["user", "client-id"] {
+                let without_name = requests::alter_quota(&[(kind, Some(""))], "consumer_byte_rate", value);
+                assert_eq!(self.ask(&without_name).entries[0].error_code, error);
+            }
         }
     }
 }

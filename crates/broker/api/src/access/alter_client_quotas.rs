@@ -33,10 +33,11 @@ pub(crate) async fn run(context: &RequestContext, request: AlterClientQuotasRequ
 
 fn alteration(entry: &EntryData) -> Result<QuotaAlteration, String> {
     // Earlier releases stored such a quota, so it can still be removed.
-    let is_empty_user =
-        |part: &EntityData| part.entity_type.as_str() == USER && part.entity_name.as_deref() == Some("");
-    if entry.entity.iter().any(is_empty_user) && entry.ops.iter().any(|operation| !operation.remove) {
-        return Err("No user has the empty name. Use the default user for a quota that applies to all.".to_owned());
+    let is_empty = |part: &EntityData| part.entity_name.as_deref() == Some("");
+    if entry.entity.iter().any(is_empty) && entry.ops.iter().any(|operation| !operation.remove) {
+        return Err(
+            "The name of a user or client id is empty. Use the default for a quota that applies to all.".to_owned()
+        );
     }
     Ok(QuotaAlteration { entity: entity(&entry.entity)?, rates: entry.ops.iter().map(rate).collect::<Result<_, _>>()? })
 }

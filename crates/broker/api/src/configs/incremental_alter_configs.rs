@@ -101,6 +101,7 @@ fn code_of(error: &AlterConfigsError, target: &ConfigTarget) -> Code {
 /// The topic, broker or group whose configs a request names.
 pub(crate) fn target(image: &Image, resource_type: i8, name: &str) -> Result<ConfigTarget, String> {
     match resource_type {
+        TOPIC | GROUP if name.is_empty() => Err("the name of the topic or group is empty".to_owned()),
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
         BROKER if name.is_empty() => Ok(ConfigTarget::AllBrokers),
         BROKER => {

@@ -25,9 +25,10 @@ pub(crate) struct Feature {
     since_level: u32,
 }
 
-const FEATURES: [Feature; 4] = [
+const FEATURES: [Feature; 5] = [
     // That of Kafka 4.2.
     Feature { name: "metadata.version", version: 29, since_level: level::FIRST },
+    Feature { name: "eligible.leader.replicas.version", version: 1, since_level: level::FIRST },
     Feature { name: "transaction.version", version: 2, since_level: level::TRANSACTIONS },
     Feature { name: "group.version", version: 1, since_level: level::CONSUMER_GROUPS },
     Feature { name: "share.version", version: 1, since_level: level::SHARE_GROUPS },

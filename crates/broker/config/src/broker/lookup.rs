@@ -78,6 +78,9 @@ pub(crate) fn check_at_start(name: &str, text: &str) -> Result<Value, String> {
 
 /// The error for a setting of Kafka's that has no effect here; `None` for any other name.
 pub(crate) fn refusal(name: &str) -> Option<String> {
+    if name.starts_with("listener.name.") && name.ends_with(".max.connection.creation.rate") {
+        return Some(format!("{name} does nothing here: set max.connection.creation.rate for the whole broker"));
+    }
     let (_, why) = without_effect().find(|(refused, _)| {
         *refused == name || (name.starts_with("listener.name.") && name.ends_with(&format!(".{refused}")))
     })?;

@@ -136,3 +136,8 @@ fn defaults_match_kafka_except_for_the_listed_settings() {
         }
     }
 }
+
+#[test]
+fn the_rate_of_connections_of_one_listener_is_refused_with_its_remedy() {
+    assert!(why_not("listener.name.a.max.connection.creation.rate", "5").ends_with("for the whole broker"));
+}

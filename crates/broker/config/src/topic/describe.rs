@@ -11,7 +11,8 @@ use crate::running::{self, Running};
 use crate::security::Listener;
 use crate::{ConfigType, Setting};
 
-const THROTTLES: [&str; 3] = [
+/// They are described only while they are set.
+pub const THROTTLES: [&str; 3] = [
     "follower.replication.throttled.rate",
     "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",

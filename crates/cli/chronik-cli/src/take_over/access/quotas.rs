@@ -55,6 +55,8 @@ fn refusal(entity: &Entity, name: &str, rate: f64, room: usize) -> Option<String
         Some("Chronik has no such quota".to_owned())
     } else if entity.values().flatten().any(|name| name.len() > ACCESS_NAME_BYTES_MAX) {
         Some(format!("a name may have at most {ACCESS_NAME_BYTES_MAX} bytes"))
+    } else if entity.values().flatten().any(String::is_empty) {
+        Some("a name must not be empty".to_owned())
     } else if room == 0 {
         Some(format!("a cluster may have at most {QUOTAS_MAX} quotas"))
     } else {
