@@ -17,6 +17,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 
 final class WorkerProcess implements AutoCloseable {
     static final int PORTS = 200;
@@ -110,7 +111,8 @@ final class WorkerProcess implements AutoCloseable {
         }
         isUsable = answer != null && answer[1].equals("clean");
         brokers.removeIf(broker -> !broker.isAlive());
-        if (isInterrupted) throw new IOException("the run was interrupted");
+        // The JVM is about to end, and the unfinished tests must not count as failed.
+        while (isInterrupted) LockSupport.park();
         for (String test : missing) {
             variants.add(job.label(Result.of(test, Result.Outcome.FAILED, "the worker gave no result, see " + log)));
         }
