@@ -24,15 +24,13 @@ pub(crate) fn interest(socket: BorrowedFd<'_>, write: bool) -> PollFd<'_> {
     PollFd::from_borrowed_fd(socket, if write { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN })
 }
 
-/// Waits until a socket is ready, the time is over, or a signal comes. Returns the state of each socket, or an empty
-/// list if none is ready.
+/// Waits until a socket is ready, the time is over, or a signal comes. Returns the state of each socket.
 pub(crate) fn wait(mut interests: Vec<PollFd<'_>>, timeout_ns: u64) -> io::Result<Vec<Ready>> {
     let timeout = Timespec::try_from(Duration::from_nanos(timeout_ns)).map_err(io::Error::other)?;
     let has = |socket: &PollFd<'_>, event: PollFlags| socket.revents().intersects(event | BROKEN);
     let ready = |it: &PollFd<'_>| Ready { read: has(it, PollFlags::IN), write: has(it, PollFlags::OUT) };
     match poll(&mut interests, Some(&timeout)) {
-        Ok(0) | Err(Errno::INTR) => Ok(Vec::new()),
-        Ok(_) => Ok(interests.iter().map(ready).collect()),
+        Ok(_) | Err(Errno::INTR) => Ok(interests.iter().map(ready).collect()),
         Err(error) => Err(error.into()),
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn judge(facts: &RunMeasurements) -> Verdict {
     } else if had_a_fault {
         "The bottleneck is unknown, because records failed. Remove the cause of their errors first.".to_owned()
     } else if facts.run.outcome == RunOutcome::MetTargets {
-        "The run kept its rate, and its latency has no long tail. Only a higher --rate shows a bottleneck.".to_owned()
+        "The run kept its rate, and its p99 shows no long tail. Only a higher --rate shows a bottleneck.".to_owned()
     } else if let Some(found) = suspects.iter().find(|suspect| suspect.is_proven && is_undisputed(suspect)) {
         verdict.cause = Some(found.cause);
         format!("{kept}The likely {subject} is {}. {}", found.name, found.advice)

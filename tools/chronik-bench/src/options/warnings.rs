@@ -22,9 +22,9 @@ fn describe_unused<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
     let is_of_load = |name: &&str| role(name) != PropertyRole::AllClients && *name != "bootstrap.servers";
     let unused =
         Vec::from_iter(names.filter(is_of_load).map(|name| format!("{:.60}", name.escape_debug().to_string())));
-    (!unused.is_empty()).then(|| {
-        format!("only the login of a properties file applies. To use {}, give --property NAME=VALUE", unused.join(", "))
-    })
+    let remedy = "give flags such as --acks and --linger-ms, or --property NAME=VALUE with --client librdkafka";
+    (!unused.is_empty())
+        .then(|| format!("only the login of a properties file applies. To use {}, {remedy}", unused.join(", ")))
 }
 
 #[cfg(test)]

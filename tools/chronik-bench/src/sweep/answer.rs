@@ -113,7 +113,7 @@ impl SearchResult {
         }
         if !self.is_complete {
             details.push(format!(
-                "The search is incomplete after {}. To finish it, start nearer with --rate, or raise --search-steps.",
+                "The search is incomplete after {}. Start nearer with --rate, or let it take more --search-steps.",
                 units::count(self.steps, "step")
             ));
         }

@@ -30,6 +30,7 @@ impl<'a> Headline<'a> {
     fn of(runs: Vec<&'a FinishedRun>) -> Self {
         let rivals = ranked(runs);
         let best = rivals[rivals.len() - 1];
+        let swept_rate = swept_rates(&rivals);
         let higher = rivals.iter().rev().copied().filter(|run| swept_rate(run) > swept_rate(best));
         Self { best, next_higher: higher.min_by_key(|run| swept_rate(run).to_bits()), rivals }
     }
@@ -37,6 +38,7 @@ impl<'a> Headline<'a> {
     pub(crate) fn text(&self) -> String {
         let Self { best, rivals, .. } = self;
         let troubles = best.troubles();
+        let swept_rate = swept_rates(rivals);
         let is_one_rate = rivals.iter().all(|run| swept_rate(run) == swept_rate(best));
         let remark = match best.offered_per_s {
             _ if !troubles.is_empty() => format!("; {}", troubles.join("; ")),
@@ -55,18 +57,22 @@ impl<'a> Headline<'a> {
     }
 }
 
-/// The run's value of `--sweep rate`, or 0. The records per second would not do: with a rate in bytes, smaller records
-/// would win.
-fn swept_rate(run: &FinishedRun) -> f64 {
-    match run.case.swept.iter().find(|it| it.flag == "rate").and_then(|it| it.value.parse().ok()) {
+/// Returns a function that gives the value of `--sweep rate` for each of these runs, or 0. If all values are in bytes,
+/// the records per second would not do, because smaller records would win.
+fn swept_rates(runs: &[&FinishedRun]) -> impl Fn(&FinishedRun) -> f64 + use<> {
+    let value = |run: &FinishedRun| run.case.swept.iter().find(|it| it.flag == "rate")?.value.parse().ok();
+    let are_all_bytes = runs.iter().all(|run| matches!(value(run), Some(Rate::Bytes(_))));
+    move |run| match value(run) {
         Some(Rate::Records(records)) => records,
-        Some(Rate::Bytes(bytes)) => bytes as f64,
+        Some(Rate::Bytes(bytes)) if are_all_bytes => bytes as f64,
+        Some(Rate::Bytes(_)) => run.offered_per_s.unwrap_or(0.0),
         None => 0.0,
     }
 }
 
 /// Sorts runs from the worst to the best.
 fn ranked(mut runs: Vec<&FinishedRun>) -> Vec<&FinishedRun> {
+    let swept_rate = swept_rates(&runs);
     // The bits of a positive number have the same order as the number.
     runs.sort_by_cached_key(|run| {
         let is_clean = run.troubles().is_empty();

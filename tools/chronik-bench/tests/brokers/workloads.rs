@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use extensions::DELETED_TAG;
 use extensions::deleted::DeletedTopic;
@@ -169,7 +170,8 @@ fn commits_to_a_frozen_coordinator_end() {
     await_line(&mut bench, "measured");
     let broker = Pid::from_raw(rig.cluster.brokers[0].pid().unwrap() as i32).unwrap();
     kill_process(broker, Signal::STOP).unwrap();
-    let outcome = outcome(bench);
+    let ended = harness::poll(Duration::from_secs(120), harness::PAUSE, "the run's end", || Ok(bench.try_wait()?));
     kill_process(broker, Signal::CONT).unwrap();
-    assert!(outcome.is_err());
+    ended.unwrap();
+    assert!(outcome(bench).is_err());
 }

@@ -201,6 +201,28 @@ fn the_times_of_a_leader_that_stood_still_blame_neither_its_drive_nor_a_follower
     }
 }
 
+#[test]
+fn a_long_pause_is_in_the_evidence_whatever_the_verdict() {
+    for outcome in [RunOutcome::MetTargets, RunOutcome::LongTail, RunOutcome::Unpaced] {
+        let verdict = judge_with_change("shard", |it| {
+            it.run.outcome = outcome;
+            it.brokers[0].longest_pause_ms = Some(250.0);
+        });
+        assert_eq!(verdict.evidence.concat().matches("did not run for up to 250 ms").count(), 1, "{verdict:#?}");
+    }
+}
+
+#[test]
+fn a_slow_link_is_no_evidence_if_its_broker_lacks_processor_time() {
+    for (working, is_shown) in [(0.1, true), (1.0, false)] {
+        let verdict = judge_with_change("drive", |it| {
+            it.brokers[0].link_troubles = vec!["The network is slow".to_owned()];
+            it.brokers[0].process.threads[0].working = working;
+        });
+        assert_eq!(verdict.evidence.concat().contains("The network is slow"), is_shown, "{verdict:#?}");
+    }
+}
+
 proptest::proptest! {
     #[test]
     fn a_named_follower_has_stalled_for_about_as_long_as_the_records(

@@ -39,7 +39,7 @@ pub(super) fn pause_suspect(facts: &RunMeasurements) -> Option<Suspect> {
         // If several brokers stood still, so may the machine or the host that they share with the load generator.
         is_proven: paused.count() == 1 && pause_ms < RARE_STALL_TO_P99_RATIO_MIN * facts.run.latency.p99_ms,
         name: format!("a pause of broker {}", broker.id),
-        evidence: format!("The process of broker {} did not run for up to {}.", broker.id, format_ms(pause_ms)),
+        evidence: words::describe_pause(broker.id, pause_ms),
         advice: PAUSE_ADVICE,
     })
 }

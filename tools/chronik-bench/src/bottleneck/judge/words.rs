@@ -6,12 +6,20 @@ use std::collections::BTreeMap;
 
 use units::count;
 
+use super::processors::is_cpu_exhausted;
 use super::waits::SLOW_WAIT_MS_MIN;
 use super::{has_other_producers, is_everything_measured, max_by_f64};
 use crate::bottleneck::facts::{
     BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, RunOutcome, STALL_SHARE_OF_RUN_MIN, ThreadUsage,
     UnmeasuredReason,
 };
+
+/// A pause of this length is shown even if it is not the cause, because it explains the run's slowest records.
+const NOTABLE_PAUSE_MS_MIN: f64 = 100.0;
+
+pub(super) fn describe_pause(broker_id: i32, pause_ms: f64) -> String {
+    format!("The process of broker {broker_id} did not run for up to {}.", format_ms(pause_ms))
+}
 
 /// Returns the evidence that every verdict shows: the busiest broker, the slowest leader, the load generator,
 /// replicas that were out of sync, and links that delay writes.
@@ -20,13 +28,18 @@ pub(super) fn general_evidence(facts: &RunMeasurements) -> impl Iterator<Item = 
     let leaders = facts.brokers.iter().filter(|broker| broker.produced_mb_per_s > 0.0);
     let slowest = max_by_f64(leaders, |broker| facts.run.p99_or_typical_ms(broker.produce));
     let out_of_sync: usize = facts.brokers.iter().map(|broker| broker.under_replicated_partitions).sum();
+    let pauses = facts.brokers.iter().filter_map(|broker| Some((broker.id, broker.longest_pause_ms?)));
+    let longest_pause = max_by_f64(pauses, |(_, pause_ms)| *pause_ms);
     let lines = [
+        longest_pause.filter(|(_, ms)| *ms >= NOTABLE_PAUSE_MS_MIN).map(|(id, ms)| describe_pause(id, ms)),
         busiest.map(describe_shard_usage),
         slowest.map(|broker| describe_latencies(&facts.run, broker)),
         facts.generator.as_ref().map(describe_generator),
         (out_of_sync > 0).then(|| format!("A replica was out of sync in {}.", count(out_of_sync, "partition"))),
     ];
-    let links = facts.brokers.iter().flat_map(|broker| &broker.link_troubles).take(3).map(|what| format!("{what}."));
+    // The round trips of a broker without processor time include its own waits, and say nothing about the network.
+    let witnesses = facts.brokers.iter().filter(|broker| !is_cpu_exhausted(broker));
+    let links = witnesses.flat_map(|broker| &broker.link_troubles).take(3).map(|what| format!("{what}."));
     lines.into_iter().flatten().chain(Vec::from_iter(links))
 }
 

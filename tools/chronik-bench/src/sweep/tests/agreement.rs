@@ -101,3 +101,11 @@ fn neither_smaller_records_nor_a_failed_repeat_head_the_page() {
     results.runs[1].figures.unsent = 1;
     assert!(results.headlines()[0].text().starts_with("--message-size=1000 on a: a p99 of 8.00 ms"));
 }
+
+#[test]
+fn a_rate_in_bytes_is_compared_with_one_in_records_by_its_records() {
+    let mut results = results("--target a=x:1 --message-size 1000 --sweep rate=500,20kB");
+    results.runs[0].offered_per_s = Some(500.0);
+    results.runs[1].offered_per_s = Some(20.0);
+    assert!(results.headlines()[0].text().starts_with("--rate=500 on a"));
+}
