@@ -20,6 +20,7 @@ mod topics;
 
 pub use access::{AclRecord, ChangeAccess, CredentialRecord, QuotaRecord};
 pub use brokers::{AllocateProducerIds, BeginLeaving, BindVoter, EndpointRecord, FenceBrokers, RegisterBroker};
+pub(crate) use check::feature_level;
 pub(super) use check::{broker as check_broker, topic as check_topic};
 pub use configs::{
     ConfigChange, ConfigOwner, ConfigRecord, DeclareDefaults, DeclareSettings, HoldBalancer, SetConfigs, SetFeature,

@@ -200,6 +200,13 @@ impl Client {
             assert_eq!(response.error_code, error, "{feature}={level}");
             assert_eq!(response.results.len(), usize::from(error == 0 && self.version < 2));
         }
+        let mut downgrade = requests::update_feature(ours, newest + 1);
+        match self.version {
+            0 => downgrade.feature_updates[0].allow_downgrade = true,
+            _ => downgrade.feature_updates[0].upgrade_type = 2,
+        }
+        let refusal = self.ask(&downgrade).error_message.expect("refused");
+        assert!(refusal.contains("this is no downgrade"), "{refusal}");
     }
 
     pub(super) fn describe_quorum(&mut self) {

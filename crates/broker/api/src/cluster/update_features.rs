@@ -18,6 +18,8 @@ use crate::wire::error::NONE;
 
 /// First version whose response has no result for each feature.
 const WITHOUT_RESULTS_FROM: i16 = 2;
+/// The value of `upgrade_type` that is no downgrade.
+const UPGRADE: i8 = 1;
 
 pub(crate) async fn run(context: &RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let (code, message) = update(context, &request).await;
@@ -35,7 +37,12 @@ async fn update(context: &RequestContext, request: &UpdateFeaturesRequest) -> Ou
     let (mut wanted, current) = (None, context.broker.image().level());
     for update in &request.feature_updates {
         let asked = (update.feature.as_str(), update.max_version_level);
+        // In version 0, `allow_downgrade` only permits a downgrade, but Kafka treats it as a request for one.
+        let is_upgrade = update.upgrade_type == UPGRADE && !update.allow_downgrade;
         match u32::try_from(update.max_version_level) {
+            Ok(level) if update.feature.as_str() == level::FEATURE && level > current && !is_upgrade => {
+                return invalid(format!("{level} is above the current level, {current}, so this is no downgrade"));
+            }
             Ok(level) if update.feature.as_str() == level::FEATURE && wanted.is_none() => wanted = Some(level),
             _ if features_at(current).any(|feature| (feature.name, feature.version) == asked) => {}
             _ => return invalid(format!("only {} can be raised, to at most {}", level::FEATURE, level::NEWEST)),

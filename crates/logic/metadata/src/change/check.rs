@@ -4,7 +4,7 @@
 //! *Invariants*: a change that passes has valid ids and consecutive partition indexes; each leader is an in-sync
 //! replica, and each in-sync replica is a replica.
 
-use model::Id;
+use model::{Id, level};
 
 use super::{
     Action, AllocateProducerIds, CHANGE_FORMAT, Change, ChangeError, ConfigChange, ConfigOwner, MemberStep, NO_LEADER,
@@ -32,9 +32,7 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
         Action::SetConfigs(set) => set.changes.iter().try_for_each(configs),
         Action::RegisterBroker(register) => broker(register),
         Action::AllocateProducerIds(block) => producer_ids(block),
-        Action::SetFeature(feature) => ensure(!feature.name.is_empty() && feature.level <= i16::MAX as u32, || {
-            format!("feature {:?} at level {}", feature.name, feature.level)
-        }),
+        Action::SetFeature(feature) => feature_level(&feature.name, feature.level).map_err(ChangeError::Invalid),
         Action::DeclareDefaults(declare) => broker_ids("brokers", &[declare.broker]),
         Action::UnregisterBroker(broker) => broker_ids("brokers", &[*broker]),
         Action::SetSeats(set) => broker_ids("seats", &set.seats),
@@ -176,4 +174,16 @@ fn producer_ids(block: &AllocateProducerIds) -> Result<(), ChangeError> {
     let good =
         block.broker >= 0 && block.first >= 0 && block.count > 0 && block.first.checked_add(block.count).is_some();
     ensure(good, || format!("{} producer ids from {} for broker {}", block.count, block.first, block.broker))
+}
+
+/// A build must not work on metadata above its own level, even if it can read every field: the level may have changed
+/// what the fields or the logs mean.
+pub(crate) fn feature_level(name: &str, level: u32) -> Result<(), String> {
+    if name.is_empty() || i16::try_from(level).is_err() {
+        Err(format!("feature {name:?} at level {level}"))
+    } else if name == level::FEATURE && level > level::NEWEST {
+        Err(format!("the metadata is at level {level}, and this build supports {}: start a later build", level::NEWEST))
+    } else {
+        Ok(())
+    }
 }

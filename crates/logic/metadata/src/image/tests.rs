@@ -231,3 +231,15 @@ fn damaged_snapshots_are_errors() {
         let _ = Image::from_bytes(&damaged);
     }
 }
+
+#[test]
+fn metadata_above_the_level_of_this_build_is_refused() {
+    let level = model::level::NEWEST + 1;
+    let raise = Action::SetFeature(SetFeature { name: model::level::FEATURE.to_owned(), level });
+    let as_change = Change::new(raise.clone()).to_bytes().unwrap_err().to_string();
+    let as_snapshot =
+        Image::from_bytes(&step(&Image::empty("c", [voter()]), raise).0.to_bytes()).unwrap_err().to_string();
+    for refusal in [as_change, as_snapshot] {
+        assert!(refusal.contains("start a later build"), "{refusal}");
+    }
+}
