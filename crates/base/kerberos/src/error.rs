@@ -84,7 +84,9 @@ impl Error {
             SERVICE_UNKNOWN | TICKET_FOR_OTHER_SERVICE => {
                 "the service or host name is wrong: compare sasl.kerberos.service.name and the broker's address with its keytab"
             }
-            BAD_INTEGRITY => "the token is damaged, or the keytab has another key than the KDC",
+            BAD_INTEGRITY => {
+                "the token is damaged, or the keytab has another key than the KDC: compare `klist -k` with `kvno`"
+            }
             TICKET_EXPIRED | NO_TICKET_CACHE | PRINCIPAL_NOT_IN_CACHE => {
                 "the client needs a new ticket, from `kinit` or a keytab"
             }

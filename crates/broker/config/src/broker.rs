@@ -17,10 +17,8 @@ use metadata::controller::balancer::Mode;
 
 pub(crate) use self::refused::NO_RECORD_LIMIT;
 pub use derive::ReadPolicy;
-pub(crate) use lookup::{
-    NODE_ID_NAMES, RUN_TIME_ONLY, check_at_start, refusal, suggestion, table, unknown, why_ignored,
-};
-pub use lookup::{always_ignored, check, names, setting, without_effect};
+pub(crate) use lookup::{NODE_ID_NAMES, RUN_TIME_ONLY, check_at_start, refusal, suggestion, table, unknown};
+pub use lookup::{always_ignored, check, names, setting, why_ignored, without_effect};
 
 use super::setting::settings;
 use super::topic;

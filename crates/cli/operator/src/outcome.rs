@@ -21,6 +21,10 @@ static UNWRITTEN: OnceLock<String> = OnceLock::new();
 /// A denial names its owner, which is not obvious with a profile or a cache of Kerberos tickets.
 pub(crate) static LOGIN: OnceLock<Credentials> = OnceLock::new();
 
+/// Only the broker knows the rules, so the command cannot print the user's name itself.
+const KERBEROS_NAMES: &str = "ACLs need the name that sasl.kerberos.principal.to.local.rules make of it: by default, \
+                              the part before `/` or `@`";
+
 pub type Outcome = Result<Verdict, Failure>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +48,9 @@ pub fn exit_code(program: &str, outcome: Outcome) -> ExitCode {
             failure.to_string().lines().for_each(|line| note(format_args!("{program}: {line}")));
             if let Some(owner) = LOGIN.get().filter(|_| failure.is_denial()).and_then(Credentials::owner) {
                 note(format_args!("{program}: the login at Chronik is that of {owner}"));
+                if let Some(Credentials::Kerberos(_)) = LOGIN.get() {
+                    note(format_args!("{program}: {KERBEROS_NAMES}"));
+                }
             }
             ExitCode::FAILURE
         }

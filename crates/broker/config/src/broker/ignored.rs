@@ -271,7 +271,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         "only finished versions of APIs and features are offered",
         &["unstable.api.versions.enable", "unstable.feature.versions.enable"],
     ),
-    ("requests are bounded by their size in bytes (socket.request.max.bytes)", &["max.request.partition.size.limit"]),
+    ("a response to DescribeTopicPartitions has at most 2,000 partitions", &["max.request.partition.size.limit"]),
     (
         "idle producers are forgotten at each check of the retention (log.retention.check.interval.ms)",
         &["producer.id.expiration.check.interval.ms"],

@@ -33,7 +33,7 @@ pub fn always_ignored() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// Why a starting broker ignores this setting; `None` if the broker uses or refuses it.
-pub(crate) fn why_ignored(name: &str, text: &str) -> Option<&'static str> {
+pub fn why_ignored(name: &str, text: &str) -> Option<&'static str> {
     let is_harmless = refused::HARMLESS_VALUES.contains(&(name, &text.replace(' ', "").to_lowercase()));
     let groups = if is_harmless { refused::GROUPS } else { ignored::GROUPS };
     groups.iter().find(|(_, names)| names.contains(&name)).map(|(why, _)| *why)

@@ -67,11 +67,21 @@ pub(super) fn convert(mut properties: Properties, draft: &mut Draft) {
         }
     }
     for property in properties.into_rest() {
+        if would_be_refused(&property) {
+            draft.notes.push(format!("Check whether you depend on {}, which is dropped.", property.origin()));
+        }
         match reason_to_drop(&property) {
             Some(why) => draft.discard(&property, why),
             None => carry_over(&property, &property.name, draft),
         }
     }
+}
+
+/// Whether a broker would not start with this property, because ignoring it changes what happens to records or users.
+fn would_be_refused(property: &Property) -> bool {
+    let has_no_effect = broker::without_effect().any(|(name, _)| name == property.name);
+    let is_ignored = |text| broker::why_ignored(&property.name, text).is_some();
+    has_no_effect && !property.is_empty() && !property.value().is_ok_and(is_ignored)
 }
 
 fn reason_to_drop(property: &Property) -> Option<&'static str> {

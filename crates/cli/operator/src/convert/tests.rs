@@ -239,3 +239,10 @@ fn the_settings_that_kafka_4_4_has_added_are_dropped_with_their_reasons() {
     Converted::with("max.decompressed.message.bytes=1000\n").says("a record has no limit of its own");
     Converted::with("sasl.oauthbearer.allow.unverified.issuer=true\n").says("are always checked");
 }
+
+#[test]
+fn a_dropped_setting_that_the_broker_would_refuse_gets_a_note() {
+    Converted::with("cordoned.log.dirs=/l2\n").says("Check whether you depend on cordoned.log.dirs");
+    let harmless = Converted::with("num.io.threads=4\nlog.segment.delete.delay.ms=60000\n");
+    assert!(!harmless.file.contains("Check whether you depend"), "{}", harmless.file);
+}
