@@ -18,10 +18,16 @@ import java.util.TreeMap;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Executors;
+import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
 final class Suite {
     private static final String VERDICTS = "verdicts.tsv";
+    /**
+     * These tests send single records, and must be faster than their quota. Beside other tests they are too slow, with
+     * Kafka's brokers too.
+     */
+    private static final Pattern RUN_ALONE = Pattern.compile("\\.(ClientId|UserClientId|User)QuotaTest$");
 
     private final Options options;
     private final Results results;
@@ -42,9 +48,15 @@ final class Suite {
         Runtime.getRuntime().addShutdownHook(new Thread(WorkerProcess::endAll));
         Suite suite = new Suite(options);
         suite.select();
-        suite.run(suite.firstRuns(), options.jobs);
+        var byRunsAlone = suite.firstRuns().stream().collect(Collectors.partitioningBy(Suite::runsAlone));
+        suite.run(byRunsAlone.get(false), options.jobs);
+        suite.run(byRunsAlone.get(true), 1);
         if (options.triesAlone) suite.run(suite.secondRuns(), 1);
         System.exit(suite.conclude() ? 0 : 1);
+    }
+
+    private static boolean runsAlone(Job job) {
+        return RUN_ALONE.matcher(job.type()).find();
     }
 
     /** Asks a worker of each class path for the test methods of its classes. */
