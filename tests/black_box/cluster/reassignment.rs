@@ -62,7 +62,8 @@ fn kafkas_tool_generates_throttles_lists_cancels_and_verifies() {
         verified.contains("t-0 is completed") && verified.contains("Clearing broker-level throttles"),
         "{verified}"
     );
-    assert_eq!(cluster[2].connect().describe_configs((BROKER, "2"), Some(&[LEADER_RATE])).configs[0].value, None);
+    let throttles = cluster[2].connect().describe_configs((BROKER, "2"), Some(&[LEADER_RATE]));
+    assert_eq!((throttles.error_code, throttles.configs), (0, vec![]), "a throttle that is not set is not described");
     await_deleted(&cluster, 1, "t");
     assert_eq!(read_all(&at, "t", 0).len(), 50);
 }
