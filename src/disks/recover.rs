@@ -106,7 +106,7 @@ impl Directories {
         let replayed = epoch_journal::replay(disk, path).await?;
         let has_traces = |id| loaded.checkpoints.contains_key(&id) || replayed.changes.contains_key(&id);
         let (homes, unknown) = identify::sort(data_dir, image, has_traces).await?;
-        if !self.setup.config.injected.log.skip_replay {
+        if !self.setup.config.injected.log.skip_replay.is_on() {
             // The newest records of a directory that will be set aside may be in a journal, too.
             let kept = unknown.iter().filter(|(_, disposal)| matches!(disposal, Disposal::SetAside(_)));
             let kept = kept.filter_map(|(dir, _)| Some((dir.id()?, dir.path.clone())));

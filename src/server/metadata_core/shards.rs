@@ -36,7 +36,7 @@ pub(super) async fn begin(
     let recovered_by = node.image();
     let mut recovered = directories.recover(&recovered_by).await?;
     let missing = directories.missing_logs();
-    if !setup.config.injected.hide_lost_directory {
+    if !setup.config.injected.hide_lost_directory.is_on() {
         session.report_missing(missing.clone()).await?;
     }
     let image = node.image();

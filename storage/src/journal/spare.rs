@@ -48,7 +48,7 @@ impl Journal {
             // The process that filled the file with zeros may have been killed before it flushed them.
             file.flush().await?;
         }
-        if !injected.reuse_journal_early {
+        if !injected.reuse_journal_early.is_on() {
             disk.sync_dir(&dir).await?;
         }
         Ok(Some(Journal::of_files(disk, data_dir, shard, files, bytes, secret).await))

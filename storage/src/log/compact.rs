@@ -156,7 +156,7 @@ impl Compaction {
     ) -> Result<Replacement, CompactError> {
         let (disk, base_offset) = (self.disk.clone(), self.sources[0].file.base_offset.get());
         let file = self.sources[0].file.sibling(base_offset, FileState::Named);
-        let number = if self.config.injected.install_unfinished_segment { 0 } else { file.key.get() };
+        let number = if self.config.injected.install_unfinished_segment.is_on() { 0 } else { file.key.get() };
         let temporary = self.dir.join(format!("{}.{number}{TEMPORARY_SUFFIX}", segment_name(base_offset, "log")));
         let written = self.write_segment(file, &temporary, now_ms, pace).await;
         if !matches!(written, Ok(_) | Err(CompactError::Flush(_))) {

@@ -53,7 +53,7 @@ impl FlushPlan {
     }
     /// The table that must be written and flushed with this plan.
     pub(crate) fn end_table(&self) -> Option<&Rc<EndTable>> {
-        self.reused.as_ref().filter(|_| !self.injected.skip_end_marks).map(|reused| &reused.mark.table)
+        self.reused.as_ref().filter(|_| !self.injected.skip_end_marks.is_on()).map(|reused| &reused.mark.table)
     }
     /// Does the write change nothing but the contents of blocks whose place is durable?
     fn is_overwrite(&self) -> bool {
@@ -97,7 +97,7 @@ impl FlushWritten {
     /// file is new there. Does nothing after a failed write.
     pub(crate) async fn flush(&self, device: Option<Device>) -> Result<(), DiskError> {
         let file = self.written.as_ref().ok().and_then(Cell::take);
-        let Some(file) = file.filter(|_| !self.plan.injected.acknowledge_early) else { return Ok(()) };
+        let Some(file) = file.filter(|_| !self.plan.injected.acknowledge_early.is_on()) else { return Ok(()) };
         if device != Some(file.device()) || !self.plan.is_overwrite() {
             file.flush().await?;
             self.plan.reused.iter().for_each(|reused| reused.is_in_place.set(true));

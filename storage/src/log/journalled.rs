@@ -80,7 +80,7 @@ impl Log {
         match lease {
             Some(lease) => {
                 self.flush.on_journal_written(share, lease);
-                if self.config.injected.release_journal_early {
+                if self.config.injected.release_journal_early.is_on() {
                     self.flush.release_leases_below(i64::MAX);
                 }
             }

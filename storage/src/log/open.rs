@@ -234,7 +234,7 @@ impl Log {
         epochs.truncate_from_start(log_start_offset);
         let compacted =
             if has_compacted { Compacted::open(disk, &dir, end_offset).await? } else { Compacted::default() };
-        let aborts = if config.injected.lose_abort_entries { AbortIndex::default() } else { aborts };
+        let aborts = if config.injected.lose_abort_entries.is_on() { AbortIndex::default() } else { aborts };
         let mut log = Log {
             disk: disk.clone(),
             cache: cache.clone(),

@@ -254,7 +254,7 @@ impl Log {
             batch_bytes_max: usize::MAX,
             epochs: self.epochs_between(segment.base_offset, end_offset),
             wants_index: Cell::new(false),
-            cuts_gaps: !self.config.injected.stop_reads_at_memory,
+            stops_at_memory: self.config.injected.stop_reads_at_memory,
         }
     }
 

@@ -11,6 +11,7 @@ use std::ops::Range;
 use bytes::BufMut;
 use futures_util::future::{join_all, try_join_all};
 use model::LeaderEpoch;
+use model::injected::Fault;
 use records::batch::{self, BatchHeader, CRC_START, HEADER_BYTES, SharedBatches};
 use smallvec::SmallVec;
 
@@ -52,8 +53,7 @@ pub(super) struct DiskRead {
     pub(super) epochs: SmallVec<[(LeaderEpoch, i64); 2]>,
     /// Were the index files missing or wrong?
     pub(super) wants_index: Cell<bool>,
-    /// False only with the injected fault [`model::injected::LogFaults::stop_reads_at_memory`].
-    pub(super) cuts_gaps: bool,
+    pub(super) stops_at_memory: Fault,
 }
 
 /// The pages that a sequential reader will want next. They are read while the reader handles the current ones.
@@ -148,7 +148,7 @@ impl DiskRead {
                         // otherwise the reader would wait forever for the limit to rise.
                         self.check(&mut pages, position, &header).await?;
                         let mut gap = Vec::new();
-                        if self.cuts_gaps
+                        if !self.stops_at_memory.is_on()
                             && batch::write_gap_within(
                                 &pages.header_at(position),
                                 self.from_offset..self.limit_end,

@@ -211,7 +211,7 @@ impl<'a> Recovery<'a> {
         }
         let handle = file.open().await?;
         self.report.cut_bytes = rest.nonzero_end.saturating_sub(end_position);
-        if self.report.cut_bytes > 0 && !self.config.injected.keep_torn_tail {
+        if self.report.cut_bytes > 0 && !self.config.injected.keep_torn_tail.is_on() {
             let kept = block.as_deref().unwrap_or_default();
             destroy::range(&handle, kept, end_position..rest.nonzero_end, DeleteReason::Uncommitted).await?;
         }

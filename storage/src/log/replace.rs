@@ -163,7 +163,8 @@ impl Replace {
         let Replacement { segment, temporary, old, author, .. } = &self.replacement;
         let disk = &segment.file.disk;
         let bytes = disk.open(temporary, OpenMode::Read).await?.size().await?;
-        let is_hasty = matches!(author, Author::Compaction(rest) if rest.config.injected.install_unfinished_segment);
+        let is_hasty =
+            matches!(author, Author::Compaction(rest) if rest.config.injected.install_unfinished_segment.is_on());
         if bytes != segment.bytes && !is_hasty {
             let reason = format!("the file ends there, but {} bytes were written", segment.bytes);
             return Err(CompactError::Corrupt { path: temporary.clone(), position: bytes, reason });
@@ -249,7 +250,7 @@ impl Log {
     /// compaction, or `None` if it is complete. It does not resolve while the log is offline.
     pub fn replace(&mut self, replacement: Replacement) -> impl Future<Output = Outcome> + use<> {
         let (sender, receiver) = oneshot::channel();
-        let is_hasty = self.config.injected.install_unfinished_segment && self.maintenance.is_step_in_flight();
+        let is_hasty = self.config.injected.install_unfinished_segment.is_on() && self.maintenance.is_step_in_flight();
         self.segments.queue(Replace {
             replacement,
             is_wanted: true,
@@ -294,12 +295,12 @@ impl Log {
         if replace.is_wanted {
             segment.file.is_sealed.set(true);
             self.segments.install(author.claim(), &old, segment);
-            if !injected.stop_reads_at_memory {
+            if !injected.stop_reads_at_memory.is_on() {
                 self.tail.forget_below(end_offset);
             }
             self.deleted.add(DeleteReason::Superseded, deleted.records as i64, deleted.bytes);
             self.maintenance.on_space_available();
-        } else if !injected.compact_past_discarded {
+        } else if !injected.compact_past_discarded.is_on() {
             return;
         }
         let rest = match author {

@@ -212,7 +212,7 @@ impl Log {
     /// Takes the oldest segments out of the log while there is a reason to delete them.
     fn delete_segments(&mut self) {
         while let Some(reason) = self.why_delete_oldest() {
-            if self.segments.is_oldest_claimed() && !self.config.injected.compact_past_discarded {
+            if self.segments.is_oldest_claimed() && !self.config.injected.compact_past_discarded.is_on() {
                 return;
             }
             let next = &self.segments[1];

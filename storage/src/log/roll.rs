@@ -90,7 +90,7 @@ impl Log {
             None => self.segments.active().file.sibling(self.log_end_offset, FileState::Missing),
         };
         self.segments.push(Segment::empty(file, self.config.index_interval_bytes, now_ms));
-        if self.config.injected.evict_open_transactions {
+        if self.config.injected.evict_open_transactions.is_on() {
             self.producers.forget_open();
         }
         self.maintenance.note_chores();

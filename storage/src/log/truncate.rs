@@ -209,7 +209,7 @@ impl TruncatePlan {
         let handle = file.open().await?;
         let block = read_block(file, end).await?;
         let mut file_bytes = handle.size().await?;
-        if !self.config.injected.keep_tail_on_truncation {
+        if !self.config.injected.keep_tail_on_truncation.is_on() {
             if file_bytes > end + FLUSH_BYTES_MAX as u64 {
                 // Shortening the file is faster than writing zeros, and the file reads as zeros where it grows again.
                 file_bytes = end.next_multiple_of(BLOCK_BYTES as u64);

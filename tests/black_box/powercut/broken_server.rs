@@ -9,7 +9,7 @@ use chronik::cli::{self, Action};
 fn main() -> ExitCode {
     match cli::parse(std::env::args_os(), std::env::vars_os(), &cli::machine()) {
         Ok(Action::Run(mut config)) => {
-            config.injected.log.acknowledge_early = true;
+            config.injected.log.acknowledge_early = true.into();
             let _log = cli::log::start(&config.process.log_level);
             runtime::block_stop_signals();
             chronik::server::run(*config)

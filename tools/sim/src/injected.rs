@@ -97,7 +97,7 @@ mod tests {
         let mut all = InjectedFaults::default();
         for bug in BUGS {
             // A sound broker refuses what this copier sends.
-            let count = 1 + usize::from(bug.faults().import.copier.keep_producer_ids);
+            let count = 1 + usize::from(bug.faults().import.copier.keep_producer_ids.is_on());
             assert_eq!(fields(bug.faults(), true).len(), count, "{}", bug.name);
             (bug.inject)(&mut all);
         }

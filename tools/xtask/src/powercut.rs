@@ -22,7 +22,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use project::build;
-use project::command::{cargo, command, quietly, run as run_command};
+use project::command::{command, quietly, run as run_command};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 
@@ -171,12 +171,12 @@ fn prepare(options: &Options) -> Result<Boot> {
 
 /// Builds the broker, or the example that acknowledges before the flush.
 fn build_server(broken: bool) -> Result<PathBuf> {
-    let (kind, name, path) = match broken {
-        false => ("--bin", "chronik-server", "chronik-server"),
-        true => ("--example", "broken-server", "examples/broken-server"),
-    };
-    run_command(&mut cargo(["build", "--quiet", "--profile", build::profile(), kind, name]))?;
-    Ok(workspace::optimised_binary(path))
+    if !broken {
+        return build::optimised("chronik-server");
+    }
+    // An optimised build has no injected faults.
+    run_command(build::test_cargo("build").args(["--example", "broken-server"]))?;
+    Ok(workspace::debug_binary("examples/broken-server"))
 }
 
 /// Creates an empty file system in a sparse file.

@@ -97,7 +97,7 @@ impl Session {
 
     pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
         let Session { principal, login, throttle, usage, affinity, id, refused_batch_at, .. } = self;
-        let principal = if injected.move_forgets_principal { OnceCell::new() } else { principal };
+        let principal = if injected.move_forgets_principal.is_on() { OnceCell::new() } else { principal };
         Carried { principal, login, throttle, usage, affinity, id, refused_batch_at }
     }
 

@@ -168,7 +168,7 @@ impl Arrival<'_> {
         while let Some(allowance) = self.of_bytes() {
             let now = rt.now();
             if !throttle.has_entered.get()
-                && !self.broker.config.injected.reconnect_escapes_quota
+                && !self.broker.config.injected.reconnect_escapes_quota.is_on()
                 && let Err(wait) = allowance.enter(self.bytes, now)
             {
                 throttle.pause_for(wait, now);

@@ -153,7 +153,7 @@ impl Running<'_> {
         let mut config = self.own();
         for Disagreement { name, in_force, .. } in self.disagreements() {
             if let Ok(value) = broker::check(name, &in_force)
-                && !self.started_with.injected.own_retention_defaults
+                && !self.started_with.injected.own_retention_defaults.is_on()
             {
                 config.assign(name, value);
             }

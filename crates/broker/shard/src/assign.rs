@@ -151,7 +151,7 @@ impl Assigner {
         self.replicas.update(|table, effects| {
             for topic in topics.filter_map(|id| image.topic(*id)) {
                 let config = config::topic::effective(&topic.configs, &broker);
-                let injected = self.cx.config.injected.drop_slow_followers.then_some(Duration::from_millis(20));
+                let injected = self.cx.config.injected.drop_slow_followers.is_on().then_some(Duration::from_millis(20));
                 // The level rises to this one only while all replicas are in sync, which a slow follower would never be.
                 let lag_slow = broker.lag_slow().or(injected).filter(|_| image.level() >= model::level::RESTORES);
                 self.cx.view.lag_slow.set(lag_slow);

@@ -121,7 +121,7 @@ impl Context {
 
     /// Whether replicas defend their records against a leader that was restored from an older copy.
     pub(crate) fn expects_restores(&self, image: &Image) -> bool {
-        image.level() >= level::RESTORES && !self.config.injected.trust_restored_directory
+        image.level() >= level::RESTORES && !self.config.injected.trust_restored_directory.is_on()
     }
 
     /// Monotonic time in ms, for intervals.
@@ -167,7 +167,8 @@ impl Context {
     /// Waits until this shard has applied all metadata that was committed before the call. Returns false if
     /// that cannot be proven.
     pub async fn await_current_metadata(&self) -> bool {
-        self.config.injected.confirm_without_read_index || self.ask_metadata_core(AwaitCurrent).await.unwrap_or(false)
+        self.config.injected.confirm_without_read_index.is_on()
+            || self.ask_metadata_core(AwaitCurrent).await.unwrap_or(false)
     }
 
     /// Returns the controller's answer, or `None` if none came within [`limits::CONTROLLER_ANSWER_MAX`]. The controller

@@ -103,7 +103,7 @@ impl Queues {
             let mut outcomes = Vec::with_capacity(applied.len());
             for applied in applied {
                 outcomes.push(match applied {
-                    Ok(_) if self.cx.config.injected.shares.answer_before_write => Ok(()),
+                    Ok(_) if self.cx.config.injected.shares.answer_before_write.is_on() => Ok(()),
                     Ok((share, change)) => self.await_change_stored(&share, change, until).await,
                     Err(error) => Err(error),
                 });

@@ -347,7 +347,7 @@ impl PartitionCopy {
             // Compaction or retention has removed what could be compared.
             _ => !self.was_shorter || fetched.offsets.start >= self.here.end,
         };
-        if !is_same && !self.faults.trust_source {
+        if !is_same && !self.faults.trust_source.is_on() {
             return Err(Stop::Diverged(self.here.end - 1));
         }
         (self.is_anchored, self.was_shorter) = (true, false);
@@ -373,7 +373,7 @@ impl PartitionCopy {
             if header.base_offset - self.here.end > SKIP_MAX {
                 return Ok(if import.offsets.is_empty() { self.skip_to(header.base_offset) } else { import });
             }
-            if let Some(bytes) = bytes.filter(|_| !(header.is_control() && self.faults.drop_markers)) {
+            if let Some(bytes) = bytes.filter(|_| !(header.is_control() && self.faults.drop_markers.is_on())) {
                 if header.base_offset < end {
                     return Err(Stop::Diverged(end - 1));
                 }
@@ -391,7 +391,8 @@ impl PartitionCopy {
     }
 
     fn write(&self, header: &BatchHeader, bytes: &[u8], out: &mut Vec<u8>) -> BatchHeader {
-        let id = if self.faults.keep_producer_ids { header.producer_id } else { imported_id(header.producer_id) };
+        let id =
+            if self.faults.keep_producer_ids.is_on() { header.producer_id } else { imported_id(header.producer_id) };
         write_as(id, header, bytes, out)
     }
 
@@ -400,7 +401,7 @@ impl PartitionCopy {
     fn check_fresh(&self, fetched: &Fetched<'_>) -> Result<(), Stop> {
         // The copy is stale even if the topic is no longer compacted.
         let is_late = self.caught_up.is_stale(fetched.during_ms.end);
-        match is_late && !self.here.is_empty() && !self.faults.ignore_delete_retention {
+        match is_late && !self.here.is_empty() && !self.faults.ignore_delete_retention.is_on() {
             true => Err(Stop::Stale(self.here.end)),
             false => Ok(()),
         }

@@ -155,7 +155,7 @@ impl Group {
         instance_id: Option<&str>,
         generation: i32,
     ) -> Result<(), Error> {
-        if (generation < 0 && self.is_empty()) || cx.settings.bug_take_any_commit {
+        if (generation < 0 && self.is_empty()) || cx.settings.injected.take_any_commit.is_on() {
             return Ok(());
         }
         self.members.check(member_id, instance_id)?;

@@ -102,7 +102,7 @@ impl Group {
 
     pub(crate) fn check_commit(&mut self, cx: &mut Context<'_>, request: &CommitOffsets<'_>) -> Result<(), Error> {
         match self.consumer() {
-            Some(_) if cx.settings.bug_take_any_commit => Ok(()),
+            Some(_) if cx.settings.injected.take_any_commit.is_on() => Ok(()),
             Some(group) => group.check_commit(request),
             None => self.classic.check_commit(cx, request.member_id, request.instance_id, request.generation),
         }

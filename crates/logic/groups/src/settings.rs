@@ -1,6 +1,6 @@
 //! The coordinator's settings, with Kafka's names for them.
 
-use model::injected::ShareFaults;
+use model::injected::InjectedFaults;
 
 /// Settings of the coordinator. They stay the same until the partition is loaded again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,11 +29,7 @@ pub struct Settings {
     pub offsets_retention_check_interval_ms: i64,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: i32,
-    /// Injected fault: accepts offset commits from any member and generation.
-    pub bug_take_any_commit: bool,
-    /// Injected fault: gives a member of a KIP-848 group partitions that another member still holds.
-    pub bug_assign_before_revoke: bool,
-    pub share_faults: ShareFaults,
+    pub injected: InjectedFaults,
 }
 
 impl Default for Settings {
@@ -51,9 +47,7 @@ impl Default for Settings {
             offsets_retention_minutes: 7 * 24 * 60,
             offsets_retention_check_interval_ms: 600_000,
             offset_metadata_max_bytes: 4_096,
-            bug_take_any_commit: false,
-            bug_assign_before_revoke: false,
-            share_faults: ShareFaults::default(),
+            injected: InjectedFaults::default(),
         }
     }
 }

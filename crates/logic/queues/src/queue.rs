@@ -126,7 +126,7 @@ impl Queue {
 
     /// Forgets the offsets from `end_offset` on, because the log has other records there, or none.
     pub fn truncate(&mut self, end_offset: i64) {
-        if end_offset < self.end_offset && !self.injected.skip_cut {
+        if end_offset < self.end_offset && !self.injected.skip_cut.is_on() {
             let kept = self.split_at(end_offset);
             self.spans.truncate(kept);
             self.end_offset = end_offset;
@@ -156,7 +156,7 @@ impl Queue {
                     Verdict::Gap => _ = span.finish(),
                     Verdict::Accept => self.tally.accepted += span.finish(),
                     Verdict::Reject => self.tally.rejected += span.finish(),
-                    Verdict::Release if self.injected.release_uncounted => span.lock = None,
+                    Verdict::Release if self.injected.release_uncounted.is_on() => span.lock = None,
                     Verdict::Release => span.end_delivery(DeliveryEnd::Released, self.config.delivery_limit),
                     Verdict::Renew => span.lock = Some(renewed),
                 }

@@ -152,7 +152,7 @@ impl Follower {
             return Effect::Truncate(LogEndOffset(end_offset));
         }
         let high_watermark = self.offsets.high_watermark().0;
-        if self.injected.cut_to_high_watermark && high_watermark < end_offset {
+        if self.injected.cut_to_high_watermark.is_on() && high_watermark < end_offset {
             self.stage = Stage::Truncating;
             return Effect::Truncate(LogEndOffset(high_watermark));
         }
@@ -187,7 +187,7 @@ impl Follower {
         // the two logs begin, unless the leader has other records at their offsets.
         let has_more = |last_epoch, leader: Range<i64>| match may_object {
             true => self.offsets.log_start().0 >= leader.start && self.continues(epochs, last_epoch, leader.end),
-            false if self.injected.elect_without_asking => {
+            false if self.injected.elect_without_asking.is_on() => {
                 let start = self.offsets.log_start().0;
                 let overlaps = start >= leader.start && (leader.is_empty() || start < leader.end);
                 clean_since.and(self.last_epoch).is_some() && overlaps && self.continues(epochs, last_epoch, leader.end)
@@ -307,8 +307,11 @@ impl Follower {
     /// The ack to send to the leader; `None` while the logs do not agree.
     pub fn ack(&self) -> Option<ReplicaAck> {
         let Follower { leader_epoch, session, .. } = *self;
-        let flushed_end_offset =
-            if self.injected.acknowledge_unflushed { self.offsets.log_end().0 } else { self.offsets.flushed_end().0 };
+        let flushed_end_offset = if self.injected.acknowledge_unflushed.is_on() {
+            self.offsets.log_end().0
+        } else {
+            self.offsets.flushed_end().0
+        };
         (self.stage == Stage::Following).then_some(ReplicaAck { leader_epoch, session, flushed_end_offset })
     }
 

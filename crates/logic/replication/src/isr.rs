@@ -224,7 +224,7 @@ impl Isr {
                 let is_judged =
                     replica.mode == Mode::Local && !replica.is_adding && (replica.is_member || replica.pace.is_slow);
                 match times.get(followers_kept - 1) {
-                    _ if replica.pace.is_slow && self.injected.keep_slow_replica_out => {}
+                    _ if replica.pace.is_slow && self.injected.keep_slow_replica_out.is_on() => {}
                     Some(needed) if is_judged => replica.pace.judge(age, *needed, margin),
                     Some(_) | None => replica.pace = Pace::default(),
                 }
@@ -234,7 +234,7 @@ impl Isr {
     }
 
     fn forget_lapsed_sample(&mut self, now: Monotonic) {
-        if self.sample.is_some_and(|sample| sample.has_lapsed(now)) && !self.injected.keep_slow_replica_out {
+        if self.sample.is_some_and(|sample| sample.has_lapsed(now)) && !self.injected.keep_slow_replica_out.is_on() {
             self.forget_paces();
         }
     }
@@ -347,7 +347,7 @@ impl Isr {
             return None;
         }
         let stays = |replica: &Replica| match &self.in_flight {
-            Some(isr) if self.injected.act_on_unconfirmed_shrink => {
+            Some(isr) if self.injected.act_on_unconfirmed_shrink.is_on() => {
                 isr.iter().any(|member| member.broker == replica.broker)
             }
             _ => true,
@@ -367,7 +367,7 @@ impl Isr {
     }
 
     fn effective_min(&self) -> usize {
-        if self.injected.ignore_min_insync { 1 } else { self.min_insync_replicas.min(self.established) }
+        if self.injected.ignore_min_insync.is_on() { 1 } else { self.min_insync_replicas.min(self.established) }
     }
 
     /// The ISR to propose now; `None` if it would not change anything or a proposal must wait. It leaves out members
@@ -384,7 +384,8 @@ impl Isr {
         if self.in_flight.is_some() || now < self.not_before {
             return None;
         }
-        let must_have = if self.injected.expand_early { 0 } else { offsets.high_watermark().0.max(epoch_start_offset) };
+        let must_have =
+            if self.injected.expand_early.is_on() { 0 } else { offsets.high_watermark().0.max(epoch_start_offset) };
         let has_enough = |replica: &Replica| match replica.mode {
             Mode::Local | Mode::Distant => {
                 replica.flushed_end >= Some(must_have) && replica.log_start >= self.deleted_end

@@ -87,7 +87,7 @@ impl Leader {
         now: Monotonic,
     ) -> Leader {
         let epoch_start_offset = offsets.log_end().0;
-        if leadership.injected.lead_from_log_end {
+        if leadership.injected.lead_from_log_end.is_on() {
             offsets.raise_high_watermark(HighWatermark(offsets.flushed_end().0));
         }
         let probation = leadership.probation.map(|fenced_wait| {
@@ -224,7 +224,7 @@ impl Leader {
             return SessionAnswer::Fenced;
         }
         let (log_start, log_end) = (self.offsets.log_start().0, self.offsets.log_end().0);
-        let answer = match self.leadership.injected.skip_truncation && request.end_offset <= log_end {
+        let answer = match self.leadership.injected.skip_truncation.is_on() && request.end_offset <= log_end {
             true => SessionAnswer::Agreed,
             false => divergence::answer(epochs, (log_start, log_end), begin_offset, request),
         };

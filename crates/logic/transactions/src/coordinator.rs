@@ -121,7 +121,10 @@ impl Transactions {
     }
 
     pub fn end_transaction(&mut self, now: Now, ticket: Ticket, request: &EndTransaction, effects: &mut Effects) {
-        let end = EndTransaction { is_v2: request.is_v2 && !self.settings.bug_keep_epoch, ..request.clone() };
+        let end = EndTransaction {
+            is_v2: request.is_v2 && !self.settings.injected.keep_producer_epoch.is_on(),
+            ..request.clone()
+        };
         self.submit(now, ticket, &request.transactional_id, Request::End(end), effects);
     }
 
@@ -212,7 +215,7 @@ impl Transactions {
             free_bytes: self.memory_limit.saturating_sub(self.table.memory()),
             exceeded: None,
             is_changed: false,
-            bug_abort_on_refused_add: self.settings.bug_abort_on_refused_add,
+            injected: self.settings.injected,
         };
         match entry {
             Some(entry) if entry.has_markers => draft.complete(),

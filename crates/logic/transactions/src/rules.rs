@@ -18,6 +18,7 @@ use std::mem;
 use std::task::Poll;
 
 use model::ProducerId;
+use model::injected::InjectedFaults;
 use model::transaction::{EnlistError, Outcome, Producer};
 
 use crate::limits::{self, LAST_EPOCH};
@@ -38,7 +39,7 @@ pub(crate) struct Draft {
     /// The limit that a request has exceeded.
     pub(crate) exceeded: Option<Limit>,
     pub(crate) is_changed: bool,
-    pub(crate) bug_abort_on_refused_add: bool,
+    pub(crate) injected: InjectedFaults,
 }
 
 impl Draft {
@@ -118,7 +119,7 @@ impl Draft {
             Status::Prepare(Outcome::Commit) => return Ok(Poll::Pending),
             // Keep the previous transaction committed, and only note the refusal. The refused AddPartitionsToTxn may be
             // a delayed duplicate from that transaction, and not the start of a new one.
-            Status::Complete(Outcome::Commit) if !self.bug_abort_on_refused_add => {
+            Status::Complete(Outcome::Commit) if !self.injected.abort_on_refused_add.is_on() => {
                 self.set_refused_add_partitions(true)
             }
             Status::Empty | Status::Complete(Outcome::Commit) => self.change(|state| {

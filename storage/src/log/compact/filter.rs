@@ -107,7 +107,7 @@ impl Filter {
     pub(super) fn learn(&mut self, piece: &[u8], from_offset: i64) -> Result<bool, BadBatch> {
         for batch in batches(piece) {
             let (header, batch) = batch?;
-            let is_aborted = self.aborted.contain(&header) && !self.injected.let_aborted_supersede;
+            let is_aborted = self.aborted.contain(&header) && !self.injected.let_aborted_supersede.is_on();
             if header.is_control() || header.last_offset() < from_offset || is_aborted {
                 continue;
             }
@@ -179,7 +179,9 @@ impl Filter {
         let is_expired = !keeps_tombstones && header.delete_horizon_ms().is_some_and(|horizon_ms| now_ms >= horizon_ms);
         // The records are decoded again for each use, because a small batch may have millions of them.
         let stays = |record: Record<'_>| match header.is_control() {
-            true => (!is_expired || record.offset >= self.tombstones_end) && !self.injected.remove_markers_early,
+            true => {
+                (!is_expired || record.offset >= self.tombstones_end) && !self.injected.remove_markers_early.is_on()
+            }
             false => self.stays(&record, is_expired),
         };
         let verdicts = records.iter().map(|record| record.map(stays));
@@ -214,7 +216,7 @@ impl Filter {
         }
         let Some(key) = record.key else { return false };
         let latest = self.latest.get(self.hasher.hash(key));
-        let is_latest = latest.is_none_or(|latest| record.offset >= latest && !self.injected.compact_latest);
+        let is_latest = latest.is_none_or(|latest| record.offset >= latest && !self.injected.compact_latest.is_on());
         is_latest && (record.value.is_some() || !is_expired || record.offset >= self.tombstones_end)
     }
 }

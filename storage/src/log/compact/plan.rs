@@ -104,7 +104,7 @@ impl Log {
             hasher: KeyHasher::new(secret),
             latest: LatestOffsets::new(usize::try_from(known_end - from_offset).unwrap_or(usize::MAX), keys_bytes_max),
             known_end,
-            tombstones_end: if injected.expire_tombstones_alone { known_end } else { tombstones_end },
+            tombstones_end: if injected.expire_tombstones_alone.is_on() { known_end } else { tombstones_end },
             delete_retention_ms: config.delete_retention_ms,
             producers: self.producers.freeze(),
             producer_last_offsets: Default::default(),
@@ -139,7 +139,7 @@ impl Log {
 
     /// How many segments, from the oldest on, may be compacted now.
     fn compactable(&mut self, config: &CompactionConfig, now_ms: i64, high_watermark: i64) -> usize {
-        let is_hasty = self.config.injected.install_unfinished_segment && self.segments.has_replacement();
+        let is_hasty = self.config.injected.install_unfinished_segment.is_on() && self.segments.has_replacement();
         if self.offline.is_some() || !(self.segments.is_settled() || is_hasty) {
             return 0;
         }

@@ -146,7 +146,7 @@ impl Recovery<'_> {
         segment.grow(header);
         self.epochs.assign(header.leader_epoch, header.base_offset);
         if header.base_offset >= self.producers_from
-            && !self.config.injected.forget_producers
+            && !self.config.injected.forget_producers.is_on()
             && let Some(entry) = self.producers.apply(header, marker, self.now_ms)
         {
             self.aborts.insert(entry);

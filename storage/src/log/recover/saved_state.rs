@@ -36,7 +36,8 @@ impl Recovery<'_> {
         self.producers = ProducerTable::default();
         self.producers_from =
             if self.must_write_snapshot() || self.has_only_segment_files() { first_offset } else { recovery_point };
-        while let Some(offset) = self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers)
+        while let Some(offset) =
+            self.found.snapshots.last().copied().filter(|_| !self.config.injected.forget_producers.is_on())
         {
             let bytes = self.disk.read_small(&self.dir.join(segment_name(offset, "snapshot"))).await?;
             match ProducerTable::decode(self.disk, bytes).await {
@@ -71,7 +72,7 @@ impl Recovery<'_> {
             self.producers.forget_open();
             self.producers.note_gap(first_offset);
         }
-        if self.producers_from > first_offset && !self.config.injected.forget_producers {
+        if self.producers_from > first_offset && !self.config.injected.forget_producers.is_on() {
             match self.load_aborts().await? {
                 Ok(loaded) => {
                     self.aborts = loaded.aborts;

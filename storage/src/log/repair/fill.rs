@@ -79,7 +79,7 @@ impl Filler<'_> {
         out: &mut Vec<u8>,
         pace: &impl AsyncFn(usize) -> bool,
     ) -> Result<i64, Failure> {
-        if offsets.end <= self.files.log_start_offset || self.files.config.injected.drop_damaged_batches {
+        if offsets.end <= self.files.log_start_offset || self.files.config.injected.drop_damaged_batches.is_on() {
             return Ok(self.gap(offsets, out));
         }
         let first = offsets.start.max(self.files.log_start_offset);

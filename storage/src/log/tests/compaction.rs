@@ -451,7 +451,7 @@ fn a_reader_goes_on_in_a_segment_that_is_replaced() {
 #[test]
 fn the_model_finds_a_compaction_that_removes_the_newest_record() {
     let mut config = config();
-    config.injected = LogFaults { compact_latest: true, ..LogFaults::default() };
+    config.injected = LogFaults { compact_latest: true.into(), ..LogFaults::default() };
     let append = |key| Op::Append { keys: vec![(key, false); 5], codec: Compression::None, producer: 0 };
     let ops: Vec<Op> = (0..50).map(append).collect();
     assert!(catch_unwind(AssertUnwindSafe(|| run(ops, config))).is_err());

@@ -409,12 +409,12 @@ fn runs_until_found(options: &SimDiskOptions, injected: LogFaults, runs_max: u64
 fn the_model_finds_every_deliberate_fault() {
     let healthy = SimDiskOptions::default();
     let faults = [
-        (healthy.clone(), LogFaults { keep_tail_on_truncation: true, ..LogFaults::default() }),
-        (healthy.clone(), LogFaults { acknowledge_early: true, ..LogFaults::default() }),
-        (healthy.clone(), LogFaults { forget_producers: true, ..LogFaults::default() }),
-        (healthy.clone(), LogFaults { skip_end_marks: true, ..LogFaults::default() }),
-        (healthy.clone(), LogFaults { skip_replay: true, ..LogFaults::default() }),
-        (healthy.clone(), LogFaults { replay_what_was_cut: true, ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { keep_tail_on_truncation: true.into(), ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { acknowledge_early: true.into(), ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { forget_producers: true.into(), ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { skip_end_marks: true.into(), ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { skip_replay: true.into(), ..LogFaults::default() }),
+        (healthy.clone(), LogFaults { replay_what_was_cut: true.into(), ..LogFaults::default() }),
         (SimDiskOptions { bug_skip_flush: true, ..healthy.clone() }, LogFaults::default()),
         (SimDiskOptions { bug_forget_barrier: true, ..healthy.clone() }, LogFaults::default()),
     ];

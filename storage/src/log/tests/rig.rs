@@ -209,7 +209,7 @@ impl Rig {
             // As `DataDir::open` does, before the marks are removed.
             sim_block_on(&self.sim, self.disk.sync_file_system(Path::new("/data")))?;
         }
-        if !self.config.injected.skip_replay {
+        if !self.config.injected.skip_replay.is_on() {
             let homes = [(PARTITION, self.dir.clone())].into();
             let replayed = sim_block_on(
                 &self.sim,
@@ -308,7 +308,7 @@ impl Rig {
     }
     /// Clears the journal, so that nothing in it is replayed.
     pub(crate) fn clear_journal(&mut self) {
-        if let Some(journal) = self.journal.as_mut().filter(|_| !self.config.injected.replay_what_was_cut) {
+        if let Some(journal) = self.journal.as_mut().filter(|_| !self.config.injected.replay_what_was_cut.is_on()) {
             sim_block_on(&self.sim, journal.clear()).expect("the disk works");
         }
     }

@@ -335,11 +335,11 @@ fn cases_or(cases: u32) -> u32 {
 fn the_model_finds_every_deliberate_fault() {
     let none = LogFaults::default();
     let faults = [
-        LogFaults { lose_abort_entries: true, ..none },
-        LogFaults { evict_open_transactions: true, ..none },
-        LogFaults { keep_transaction_closed: true, ..none },
-        LogFaults { let_aborted_supersede: true, ..none },
-        LogFaults { remove_markers_early: true, ..none },
+        LogFaults { lose_abort_entries: true.into(), ..none },
+        LogFaults { evict_open_transactions: true.into(), ..none },
+        LogFaults { keep_transaction_closed: true.into(), ..none },
+        LogFaults { let_aborted_supersede: true.into(), ..none },
+        LogFaults { remove_markers_early: true.into(), ..none },
     ];
     for injected in faults {
         let (mut runner, ops) = (TestRunner::deterministic(), prop::collection::vec(op(), 150));

@@ -17,7 +17,7 @@ impl TruncatePlan {
         if !self.rebuilds_producers {
             return Ok(());
         }
-        if self.config.injected.keep_transaction_closed && self.left.producers.transactions_start().is_some() {
+        if self.config.injected.keep_transaction_closed.is_on() && self.left.producers.transactions_start().is_some() {
             self.left.aborts.remove(end_offset..i64::MAX);
             return Ok(());
         }

@@ -12,7 +12,7 @@ use crate::nemesis::Strike::*;
 macro_rules! bugs {
     ($($name:literal: $($($field:ident).+)&+, $aim:expr, $checkers:expr;)*) => {
         pub(crate) const BUGS: &[Bug] =
-            &[$(Bug { name: $name, inject: |faults| { $(faults.$($field).+ = true;)+ }, aim: $aim, checkers: &$checkers },)*];
+            &[$(Bug { name: $name, inject: |faults| { $(faults.$($field).+ = true.into();)+ }, aim: $aim, checkers: &$checkers },)*];
     };
 }
 

@@ -65,7 +65,7 @@ async fn run_until_next_may_start(broker: &Broker, connection: &Connection, inde
     if !responses.with_queued(index, |request| try_start_concurrently(broker, connection, request)) {
         return false;
     }
-    if broker.config.injected.reorder_offset_commits && index == 0 {
+    if broker.config.injected.reorder_offset_commits.is_on() && index == 0 {
         return true;
     }
     poll_fn(|context| responses.with_queued(index, |request| poll_next_may_start(&mut request.pending, context))).await

@@ -97,7 +97,8 @@ async fn fetch(
     topics: Wanted,
     wants_stable: bool,
 ) -> Result<Vec<FetchedTopic>, groups::Error> {
-    let (id, wants_stable) = (group_id.to_owned(), wants_stable && !broker.config.injected.ignore_require_stable);
+    let (id, wants_stable) =
+        (group_id.to_owned(), wants_stable && !broker.config.injected.ignore_require_stable.is_on());
     let found = ask::<kind::FetchOffsets>(broker, group_id, move |groups, _, ticket, effects| {
         let topics = topics.as_ref().map(|topics| {
             topics.iter().map(|(topic, partitions)| TopicPartitions { topic, partitions: partitions.clone() }).collect()

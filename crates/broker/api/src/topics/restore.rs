@@ -172,7 +172,9 @@ async fn find_topic(
         // A rehearsal leaves its own records in the folder, so the writer is never guessed at.
         let line = match candidates(&survey, source.writer)[..] {
             _ if writers.is_empty() => return Err(RestoreError::Unknown),
-            _ if broker.shard.cx.config.injected.restore_any_writer => by_descent(&survey).into_iter().rev().collect(),
+            _ if broker.shard.cx.config.injected.restore_any_writer.is_on() => {
+                by_descent(&survey).into_iter().rev().collect()
+            }
             [owner] => survey.line(owner),
             _ => return Err(RestoreError::WhichCluster(Vec::from_iter(writers.iter().map(introduce)).join(", "))),
         };

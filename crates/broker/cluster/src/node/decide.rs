@@ -159,9 +159,10 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             without_changes_if(*validate_only, raise_level(image, *level, builds).map(Reply::RaiseLevel))
         }
         Request::CreateAcls(CreateAcls { acls }) => create_acls(image, acls).map(Reply::CreateAcls),
-        Request::DeleteAcls(DeleteAcls { filters }) => {
-            without_changes_if(rules.injected.keep_deleted_acls, delete_acls(image, filters).map(Reply::DeleteAcls))
-        }
+        Request::DeleteAcls(DeleteAcls { filters }) => without_changes_if(
+            rules.injected.keep_deleted_acls.is_on(),
+            delete_acls(image, filters).map(Reply::DeleteAcls),
+        ),
         Request::AlterCredentials(AlterCredentials { alterations }) => {
             alter_credentials(image, alterations).map(Reply::AlterCredentials)
         }

@@ -256,7 +256,7 @@ impl Machine {
             // An error means that the sender is not in the group: ignore its message.
             let from = message.from;
             let committed_there = (message.get_msg_type() == MessageType::MsgHeartbeat).then_some(message.index);
-            if self.rules.injected.vote_twice && message.get_msg_type() == MessageType::MsgRequestVote {
+            if self.rules.injected.vote_twice.is_on() && message.get_msg_type() == MessageType::MsgRequestVote {
                 self.raw.raft.vote = INVALID_ID;
             }
             let _ = self.raw.step(message);
@@ -351,7 +351,7 @@ impl Machine {
         let term = store.term_of(index).filter(|_| newer && self.keep_above.is_none())?;
         let conf_state = store.conf_state().clone();
         self.keep_above = Some(index);
-        let is_faulty = self.rules.injected.snapshot_without_acls;
+        let is_faulty = self.rules.injected.snapshot_without_acls.is_on();
         let image = if is_faulty { Arc::new(self.image.without_acls()) } else { self.image.clone() };
         Some((image, SnapshotImage { index, term, conf_state, image: Default::default() }))
     }

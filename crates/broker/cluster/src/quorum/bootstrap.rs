@@ -23,6 +23,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use metadata::controller::{Applicant, MembersError};
 use metadata::image::{Member, PeerAddress};
+use model::injected::Fault;
 use model::kafka_id;
 use model::{BrokerId, Monotonic};
 use net::peer_frame::{self, PeerFrameReader};
@@ -58,8 +59,7 @@ pub struct Bootstrap {
     path: PathBuf,
     peers: Rc<Peers>,
     may_create: bool,
-    /// An injected fault.
-    pub trusts_partial_answer: Cell<bool>,
+    pub trusts_partial_answer: Cell<Fault>,
     acceptor: RefCell<Acceptor>,
     /// The largest ballot that another broker has reported.
     seen: Cell<Option<Ballot>>,
@@ -147,7 +147,7 @@ impl Bootstrap {
             path,
             peers,
             may_create,
-            trusts_partial_answer: Cell::new(false),
+            trusts_partial_answer: Cell::default(),
             acceptor: RefCell::new(acceptor),
             seen: Cell::new(None),
             unreached: RefCell::default(),

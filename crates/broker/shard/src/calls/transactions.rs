@@ -50,7 +50,7 @@ impl Calls {
         epoch_min: i32,
         until: Monotonic,
     ) -> Result<(), EnlistError> {
-        if self.cx.config.injected.skip_verification && !transaction.is_v2 {
+        if self.cx.config.injected.skip_verification.is_on() && !transaction.is_v2 {
             return Ok(());
         }
         let enlist =

@@ -125,7 +125,7 @@ impl<M: Machine> Coordinator<M> {
         let this = self.clone();
         let all = all.clone();
         all.clone().cx.rt.spawn(async move {
-            let is_early = M::HAS_PRODUCERS && all.cx.config.injected.answer_commits_early;
+            let is_early = M::HAS_PRODUCERS && all.cx.config.injected.answer_commits_early.is_on();
             let Err(error) = (if is_early { Ok(()) } else { replicated.await }) else {
                 return this.tell(&all, Event::Replicated(id));
             };

@@ -49,12 +49,7 @@ impl Machine for Groups {
     }
 
     fn create(cx: &Rc<Context>, _: LeaderEpoch) -> Groups {
-        let settings = groups::Settings {
-            bug_take_any_commit: cx.config.injected.take_any_commit,
-            bug_assign_before_revoke: cx.config.injected.assign_before_revoke,
-            share_faults: cx.config.injected.shares,
-            ..cx.running(&cx.image()).broker().groups()
-        };
+        let settings = groups::Settings { injected: cx.config.injected, ..cx.running(&cx.image()).broker().groups() };
         Groups::new(settings, cx.clone())
     }
 

@@ -50,10 +50,7 @@ impl Machine for Transactions {
     fn create(cx: &Rc<Context>, leader_epoch: LeaderEpoch) -> Transactions {
         let settings = Settings {
             first_epoch: cx.config.first_producer_epoch,
-            bug_no_markers_after_load: cx.config.injected.no_markers_after_load,
-            bug_send_markers_early: cx.config.injected.send_markers_early,
-            bug_keep_epoch: cx.config.injected.keep_producer_epoch,
-            bug_abort_on_refused_add: cx.config.injected.abort_on_refused_add,
+            injected: cx.config.injected,
             ..cx.config.broker.transactions()
         };
         Transactions::new(settings, leader_epoch.0)
@@ -126,7 +123,10 @@ impl Machine for Transactions {
             }
         }
         let has_unsent = || coordinator.state.borrow().machine.awaited_offset().is_some();
-        if all.cx.config.injected.send_markers_early && has_unsent() && coordinator.high_watermark(all).is_some() {
+        if all.cx.config.injected.send_markers_early.is_on()
+            && has_unsent()
+            && coordinator.high_watermark(all).is_some()
+        {
             coordinator.act(all, |_, _, _| {});
         }
     }

@@ -246,7 +246,7 @@ impl Followers {
                     false => replica.log.append_as_follower(&entry.records, self.cx.rt.cached_wall_ms(now)),
                 };
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
-            if self.cx.config.injected.acknowledge_unflushed {
+            if self.cx.config.injected.acknowledge_unflushed.is_on() {
                 following.queue_ack(id);
             }
             replica.mark_dirty();

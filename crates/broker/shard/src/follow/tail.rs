@@ -52,7 +52,7 @@ impl Followers {
         let is_proven = epoch.is_some_and(|epoch| replica.handovers.pass_on(epoch, replica.role.leader_epoch()));
         let cause = if is_known_committed || !self.is_inherited(replica.id, epoch) {
             Cause::Overruled
-        } else if is_proven || self.cx.config.injected.destroy_divergent_tail {
+        } else if is_proven || self.cx.config.injected.destroy_divergent_tail.is_on() {
             return CutTail::Uncommitted;
         } else {
             Cause::Divergent

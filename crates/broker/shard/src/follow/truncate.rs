@@ -255,7 +255,9 @@ impl Followers {
         let behind = self.replicas.table().get(id).and_then(|LocalReplica { log, tier, .. }| {
             Some((tier.as_ref().filter(|tier| !continues(log, tier))?.end_offset, log.offsets()))
         });
-        let Some((at, had)) = behind.filter(|_| !self.cx.config.injected.lead_beside_tier) else { return Ok(()) };
+        let Some((at, had)) = behind.filter(|_| !self.cx.config.injected.lead_beside_tier.is_on()) else {
+            return Ok(());
+        };
         let disposal = match had.log_start_offset < had.log_end_offset {
             true => Disposal::SetAside(Cause::Overruled),
             false => Disposal::Destroy(DeleteReason::LogStart),

@@ -82,7 +82,7 @@ impl Leaders {
             }
             Message::Read { session, notice } => stream.on_read_notice(id, session, notice, self.cx.rt.now()),
             Message::Grant(mut grant) => {
-                if self.cx.config.injected.keep_large_window {
+                if self.cx.config.injected.keep_large_window.is_on() {
                     grant.bytes = grant.bytes.max(stream.window.borrow().granted_bytes() as u32);
                 }
                 stream.on_grant(grant);

@@ -114,7 +114,7 @@ impl LogDir {
     }
 
     fn disk_trouble(&self) -> Option<Trouble> {
-        if self.cx.config.injected.keep_leading_without_disk || self.failure().is_some() {
+        if self.cx.config.injected.keep_leading_without_disk.is_on() || self.failure().is_some() {
             return None;
         }
         let now = self.cx.rt.now();

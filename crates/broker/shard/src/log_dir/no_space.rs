@@ -51,7 +51,7 @@ impl LogDir {
             if error.reason == DiskErrorReason::NoSpace {
                 self.on_disk_full();
             }
-            error.is_shortage() && (may_wait() || self.cx.config.injected.await_space_in_metadata)
+            error.is_shortage() && (may_wait() || self.cx.config.injected.await_space_in_metadata.is_on())
         };
         match shortage::wait_out(&self.cx.rt, format_args!("{what} waits for space"), goes_on, write).await {
             Ok(()) => {}

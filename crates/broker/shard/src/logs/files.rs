@@ -73,7 +73,7 @@ impl Logs {
     /// The open logs in a directory that the scrubber checks, in the order of their ids.
     pub(crate) fn ids_to_scrub(&self, dir: &LogDir) -> Vec<PartitionId> {
         let mut ids = self.replicas_in(dir);
-        if self.cx.config.injected.scrub_only_leaders {
+        if self.cx.config.injected.scrub_only_leaders.is_on() {
             ids.retain(|id| self.replicas.table().leader(*id).is_some());
         }
         ids.sort_unstable();

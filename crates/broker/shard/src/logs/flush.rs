@@ -234,7 +234,7 @@ impl Logs {
                 Route::NextCycle => dir.cycles.add_dirty(id),
                 Route::Deferred => {}
                 Route::Copy => {
-                    replica.is_dirty = self.cx.config.injected.keep_copies_dirty;
+                    replica.is_dirty = self.cx.config.injected.keep_copies_dirty.is_on();
                     dir.copies_waiting.notify();
                 }
             }

@@ -78,7 +78,7 @@ impl Logs {
         let mut next = Some(first);
         while let Some(Step { plan, dir, at_work }) = next.take() {
             let claim = self.await_drive_budget(id, claim_drive_budget(&dir, &plan)).await;
-            if self.cx.config.injected.leak_drive_budget {
+            if self.cx.config.injected.leak_drive_budget.is_on() {
                 std::mem::forget(dir.drive.claim(Work::Save, OPERATION_BYTES));
             }
             let done = claim.run(plan.execute()).await;

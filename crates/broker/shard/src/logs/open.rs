@@ -46,7 +46,7 @@ impl Logs {
             let name = &topic.name;
             tracing::info!("{name}-{}: truncated an incomplete write at the end of the log: {torn}", id.partition);
         }
-        if !self.cx.config.injected.forget_unrecorded_epochs {
+        if !self.cx.config.injected.forget_unrecorded_epochs.is_on() {
             dir.recovery.record(id, &opened.unrecorded_epochs, opened.log.recovery_point()).await?;
         }
         dir.works()?;
@@ -83,7 +83,7 @@ impl Logs {
         // A new cluster stays at the first level until all its brokers have run at once. If a gap counted as deleted
         // meanwhile, this replica could become the leader, and the intact followers would take over its log start.
         let can_repair = image.level().max(image.created_level()) >= level::REPAIR;
-        let has_donors = is_replicated && can_repair && !self.cx.config.injected.trust_first_segment;
+        let has_donors = is_replicated && can_repair && !self.cx.config.injected.trust_first_segment.is_on();
         KnownPoints { has_donors, ..dir.recovery.known_of(id, leader_epoch) }
     }
 

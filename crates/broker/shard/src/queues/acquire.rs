@@ -187,7 +187,7 @@ impl Queues {
         })?;
         let Some((offset, is_new, isolation, stock)) = plan else { return Ok(Break(())) };
         let mut outdated = None;
-        if self.cx.config.injected.shares.acquire_before_read {
+        if self.cx.config.injected.shares.acquire_before_read.is_on() {
             outdated = share.state.borrow().queue.clone();
             self.cx.rt.sleep(Duration::from_millis(20)).await;
         }
@@ -228,7 +228,7 @@ impl Queues {
             turn.withheld_bytes = fetched.withheld_bytes;
             return Ok(None);
         }
-        fetched.aborted.retain(|_| !self.cx.config.injected.shares.deliver_aborted);
+        fetched.aborted.retain(|_| !self.cx.config.injected.shares.deliver_aborted.is_on());
         let pause = async || self.cx.rt.yield_if_needed().await;
         Ok(Some(BatchStock::new(offset, isolation, &fetched, &self.decoders, pause).await))
     }

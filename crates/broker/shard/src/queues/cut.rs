@@ -67,7 +67,7 @@ impl Queues {
             return None;
         };
         match narrowed.len() {
-            _ if self.cx.config.injected.shares.omit_trimmed_batch => Some(Vec::new()),
+            _ if self.cx.config.injected.shares.omit_trimmed_batch.is_on() => Some(Vec::new()),
             ..=INLINE_COMPRESSION_BYTES_MAX => batch::compress_fast(&narrowed, codec),
             _ => self.cx.rt.unblock(move || batch::compress_fast(&narrowed, codec)).await,
         }

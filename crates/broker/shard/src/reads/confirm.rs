@@ -80,7 +80,7 @@ impl Reads {
             Proof::Told(readers, offset) => (readers, Some(offset)),
         };
         match (table.following(id).filter(|following| following.has_readers(&readers)), confirmed) {
-            (Some(_), Some(_)) if self.cx.config.injected.read_before_confirmed_offset => Proof::Ended(true),
+            (Some(_), Some(_)) if self.cx.config.injected.read_before_confirmed_offset.is_on() => Proof::Ended(true),
             (Some(following), Some(offset)) if following.follower.offsets().high_watermark().0 < offset => {
                 Proof::Told(readers, offset)
             }

@@ -63,7 +63,7 @@ impl Reads {
         loop {
             let mut fetched = self.fetch_part(part, limit, reader).await?;
             begins_in_tail &= fetched.begins_in_tail;
-            if fetched.is_loading && self.cx.config.injected.await_store_in_fetch {
+            if fetched.is_loading && self.cx.config.injected.await_store_in_fetch.is_on() {
                 self.cx.rt.sleep(limits::FETCH_MEMORY_WAIT).await;
                 continue;
             }

@@ -82,7 +82,7 @@ impl Reads {
                 high,
             )
         };
-        let plan = if self.cx.config.injected.find_deleted_records { plan.ignoring_log_start() } else { plan };
+        let plan = if self.cx.config.injected.find_deleted_records.is_on() { plan.ignoring_log_start() } else { plan };
         match plan.execute().await.inspect_err(|error| _ = self.replicas.on_read_failed(part.partition, error)) {
             Ok(found) => Ok((found.map(record), history)),
             // A segment has left the disk meanwhile.

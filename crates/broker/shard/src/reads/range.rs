@@ -84,7 +84,7 @@ impl Reads {
             *fetched = self.read_tiered(replica, (part, limit, isolation), fetched.clone())?;
             return Ok(None);
         }
-        let mut end_offset = match self.cx.config.injected.serve_unreplicated {
+        let mut end_offset = match self.cx.config.injected.serve_unreplicated.is_on() {
             true => replica.role.offsets().log_end().0,
             false => fetched.end_offset(isolation),
         };

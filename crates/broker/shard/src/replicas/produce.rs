@@ -191,7 +191,7 @@ impl Produces {
         let IncomingBatch { ref part, ticket, options } = *incoming;
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
-        if replica.log.config().is_importing && !self.cx.config.injected.check_import_in_handler {
+        if replica.log.config().is_importing && !self.cx.config.injected.check_import_in_handler.is_on() {
             return Err(if replica.role.serves() { ProduceError::Importing } else { self.not_led(replica.id) });
         }
         let decision = self.check_sequence(replica, part, options, confirmed);
@@ -207,8 +207,11 @@ impl Produces {
                 // The log checks the CRC only of batches that it appends. Check this one too, so that a damaged header
                 // cannot pass for a duplicate.
                 batch::validate(&part.batch).map_err(|_| ProduceError::Corrupt)?;
-                let end_offset =
-                    if self.cx.config.injected.answer_duplicates_at_once { base_offset } else { last_offset + 1 };
+                let end_offset = if self.cx.config.injected.answer_duplicates_at_once.is_on() {
+                    base_offset
+                } else {
+                    last_offset + 1
+                };
                 (base_offset..end_offset, timestamp)
             }
             Decision::Ask(question) => return Ok(Some(question)),

@@ -67,7 +67,7 @@ impl Job<'_> {
         let now = self.tiering.cx.rt.now();
         let evictable = self.evictable();
         let start_offset = retain::start_offset(&self.tier, &self.log, total);
-        let mut local_start = if tiering.cx.config.injected.evict_unchecked { evictable.end } else { 0 };
+        let mut local_start = if tiering.cx.config.injected.evict_unchecked.is_on() { evictable.end } else { 0 };
         if !evictable.is_empty() && self.evict_below > evictable.start {
             tiering.short_of_space_at.set(Some(now));
             let is_down =

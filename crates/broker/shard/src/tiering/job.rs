@@ -291,7 +291,7 @@ impl<'a> Job<'a> {
     /// Checks that this leader may remove objects from the store now, and returns the [`Remover`] that decides about
     /// each one.
     pub(super) async fn permit_removal(&self) -> Result<Remover<'a>, Failure> {
-        let deletes_inherited = self.deletes_inherited || self.tiering.cx.config.injected.inherit_adoption;
+        let deletes_inherited = self.deletes_inherited || self.tiering.cx.config.injected.inherit_adoption.is_on();
         let remover =
             self.tiering.access.permit_removal(self.id.topic_id, self.topic_folder, deletes_inherited).await?;
         self.on_registered_as_owner().map(|()| remover)

@@ -63,7 +63,7 @@ impl Tiering {
             Err(AccessRefusal::Tier(error)) => return Err(error),
             Err(AccessRefusal::TooEarly | AccessRefusal::Absent(_)) => return Ok(RemovalOutcome::Interrupted),
         };
-        for partition in (0..purged.partitions).filter(|_| !cx.config.injected.forget_purged_tier) {
+        for partition in (0..purged.partitions).filter(|_| !cx.config.injected.forget_purged_tier.is_on()) {
             let folder = Folder::new(store.clone(), ListCache::default(), purged.folder, partition);
             if !folder.purge(&remover, &is_purged).await? {
                 return Ok(RemovalOutcome::Interrupted);

@@ -72,7 +72,7 @@ impl Job<'_> {
         let cx = &self.tiering.cx;
         let remover = &self.permit_removal().await?;
         let seen = |tier: &Tier| Tier {
-            stored: tier.stored.clone().filter(|_| !cx.config.injected.sweep_referenced),
+            stored: tier.stored.clone().filter(|_| !cx.config.injected.sweep_referenced.is_on()),
             ..tier.clone()
         };
         let current = || {

@@ -52,7 +52,7 @@ impl Job<'_> {
                 // Commit what is uploaded. The next step reports the failure.
                 Err(_) => break,
             }
-            if self.tiering.cx.config.injected.evict_before_commit {
+            if self.tiering.cx.config.injected.evict_before_commit.is_on() {
                 self.tiering.replicas.trim(self.id, segment.offsets.end);
             }
             bytes += segment.bytes;
@@ -150,8 +150,9 @@ impl Job<'_> {
         let planned = {
             let replica = &mut *led()?;
             let end = replica.log.end_within_aborts(offsets, limits::ABORTS_PER_READ);
-            let aborts =
-                replica.log.abort_entries(start..if cx.config.injected.upload_without_aborts { start } else { end });
+            let aborts = replica
+                .log
+                .abort_entries(start..if cx.config.injected.upload_without_aborts.is_on() { start } else { end });
             replica.plan_read(start..end, self.remote.block_bytes(), true).map(|read| (read, aborts))
         };
         let (read, aborts) = planned.map_err(failed)?;

@@ -44,7 +44,7 @@ impl Group {
             }
             // A member keeps its epoch while it has more to give up, so that it can repeat an unanswered heartbeat.
             if !may_own(&next.revoking) {
-                let is_free = |place| cx.settings.bug_assign_before_revoke || self.is_free(place, current);
+                let is_free = |place| cx.settings.injected.assign_before_revoke.is_on() || self.is_free(place, current);
                 take(&mut next, &target, assignment_epoch, is_free);
             }
         }

@@ -89,7 +89,9 @@ impl Group {
     fn growth(&self, settings: &Settings, id: TopicId, present: i32) -> Option<(Change<'static>, usize)> {
         let before = self.counts(id);
         before.is_none_or(|before| before.present < present).then(|| {
-            let first = before.filter(|_| !settings.share_faults.start_added_at_latest).map_or(present, |it| it.first);
+            let first = before
+                .filter(|_| !settings.injected.shares.start_added_at_latest.is_on())
+                .map_or(present, |it| it.first);
             let counts = Some(PartitionCounts { first, present });
             (Change::Topic(id, counts), share_topic_bytes(&self.id, counts) - share_topic_bytes(&self.id, before))
         })
@@ -158,7 +160,7 @@ pub(crate) fn after_store(
     let leader_epoch = Some(write.leader_epoch);
     let progress = Some(Arc::new(write.progress));
     let is_replaced = leader_epoch < before.leader_epoch;
-    if is_replaced && settings.share_faults.accept_old_leader {
+    if is_replaced && settings.injected.shares.accept_old_leader.is_on() {
         return Ok(PartitionState { progress, ..*before });
     }
     if is_replaced || write.number <= before.number {

@@ -31,7 +31,7 @@ impl Group {
         let owned = self.current(request.member_id).assigned;
         let can_skip = config.first_offset != FirstOffset::Earliest;
         let mut awaiting_start_offsets = Vec::new();
-        if !can_skip || *target == owned || around.settings.share_faults.assign_before_start {
+        if !can_skip || *target == owned || around.settings.injected.shares.assign_before_start.is_on() {
             return awaiting_start_offsets;
         }
         Arc::make_mut(target).retain(|public_id, partitions| {

@@ -29,7 +29,8 @@ fn a_partition_has_one_owner_at_any_time_and_one_in_the_end() {
 
 #[test]
 fn assigning_before_the_revocation_is_found() {
-    let settings = Settings { bug_assign_before_revoke: true, ..Settings::default() };
+    let mut settings = Settings::default();
+    settings.injected.assign_before_revoke = true.into();
     let mut faults = (0..10).filter_map(|seed| World::new(seed, settings.clone()).run().err());
     assert!(faults.any(|fault| fault.contains("two owners")));
 }
@@ -165,8 +166,8 @@ impl World {
             };
             if let Some(Response::CommitOffsets(topics)) = &response {
                 let result = topics[0].partitions[0].result;
-                let is_allowed =
-                    self.broker.settings.bug_assign_before_revoke || result != Err(Error::StaleMemberEpoch);
+                let is_allowed = self.broker.settings.injected.assign_before_revoke.is_on()
+                    || result != Err(Error::StaleMemberEpoch);
                 assert!(is_allowed, "a member may commit for a partition that it consumes");
             }
             let response = response.filter(|_| !(self.is_faulty && self.random.one_in(25)));

@@ -57,7 +57,9 @@ pub fn register_broker(
     let BrokerRegistration { broker: id, directory_id, endpoints, rack, peer, shards, is_copy } = registration.clone();
     let is_alone = image.voters().len() <= 1 && image.brokers().keys().all(|known| *known == id);
     let records = match image.brokers().get(&id) {
-        Some(earlier) if earlier.directory_id != directory_id && !rules.injected.trust_new_directory => Records::Lost,
+        Some(earlier) if earlier.directory_id != directory_id && !rules.injected.trust_new_directory.is_on() => {
+            Records::Lost
+        }
         Some(earlier) if is_copy && !image.has_gone_back_since(earlier.epoch) => Records::InDoubt,
         Some(_) | None => Records::Kept,
     };

@@ -89,7 +89,7 @@ impl Rules {
     /// These rules, with the cluster's defaults in place of this broker's once the image has them.
     pub fn under(&self, image: &Image) -> Rules {
         let changed = image.broker_configs(None).map(|configs| ElectionConfigs::of(configs)).unwrap_or_default();
-        let asks_replicas = image.level() >= level::LONGEST_LOG && !self.injected.elect_without_asking;
+        let asks_replicas = image.level() >= level::LONGEST_LOG && !self.injected.elect_without_asking.is_on();
         let rules = Rules { changed, asks_replicas, ..*self };
         let Some(defaults) = image.replication_defaults() else { return rules };
         Rules {

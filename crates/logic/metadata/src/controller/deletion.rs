@@ -101,7 +101,8 @@ pub fn undelete_topic(
         return Decision::nothing(Err(refusal));
     }
     let has_level = image.level() >= level::SUCCESSORS;
-    let alias = (has_level && *topic.name != *name && !rules.injected.undelete_with_old_id).then(|| fresh_id.into());
+    let alias =
+        (has_level && *topic.name != *name && !rules.injected.undelete_with_old_id.is_on()).then(|| fresh_id.into());
     if alias.is_some() && topic.listing.aliases.len() >= ALIASES_MAX {
         return refuse(format!("The topic has changed its name {ALIASES_MAX} times: undelete it as '{}'.", topic.name));
     }

@@ -45,7 +45,7 @@ fn leads_in_sync(image: &Image, change: &PartitionChange) -> bool {
 pub fn relieve_cut_off(image: &Image, standings: &Standings, rules: &Rules, now: Monotonic) -> Vec<Change> {
     let mut stalls = standings.confirmed_stalls(now);
     // A single follower is never enough where a leader alone is not.
-    stalls.retain(|_, followers| followers.len() > 1 && !rules.injected.keep_cut_off_leader);
+    stalls.retain(|_, followers| followers.len() > 1 && !rules.injected.keep_cut_off_leader.is_on());
     let mut elected = Vec::new();
     for topic in image.topics().take_while(|_| !stalls.is_empty()) {
         let policy = Policy::of(&topic.configs, rules);

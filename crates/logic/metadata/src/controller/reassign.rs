@@ -219,7 +219,7 @@ fn next_step(moving: &Partition, meant: &[BrokerId], policy: Policy) -> Option<S
     let needed = within(&moving.isr, &moving.original).len().min(count).max(policy.minimum(count));
     let have_joined = moving.target().iter().all(|id| !moving.is_behind_on(*id) || !moving.adding.contains(id));
     let step = if synchronous.contains(&leader) { Step::Complete } else { Step::MoveLeader(*in_sync.first()?) };
-    (have_joined && in_sync.len() >= needed || policy.injected.complete_reassignment_early).then_some(step)
+    (have_joined && in_sync.len() >= needed || policy.injected.complete_reassignment_early.is_on()).then_some(step)
 }
 
 /// The replicas that can become synchronous now. One that lags must wait: it would raise the minimum for acks=-1, and an

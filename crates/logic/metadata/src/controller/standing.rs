@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use model::injected::Fault;
 use model::standing::{Failure, Standing};
 use model::{BrokerId, Monotonic, PartitionId};
 
@@ -39,7 +40,7 @@ const FORGOTTEN_AFTER_ROUNDS: u32 = 60;
 #[derive(Clone, Debug)]
 pub struct Standings {
     round: Duration,
-    forgets_failures: bool,
+    forgets_failures: Fault,
     brokers: BTreeMap<BrokerId, Evidence>,
 }
 
@@ -145,7 +146,7 @@ impl Standings {
     }
 
     fn on_failed(&mut self, broker: BrokerId, latest: Failure, now: Monotonic) {
-        if self.forgets_failures {
+        if self.forgets_failures.is_on() {
             return;
         }
         let record = &mut self.brokers.entry(broker).or_default().record;

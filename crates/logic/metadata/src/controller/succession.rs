@@ -54,11 +54,11 @@ impl Policy {
     pub(super) fn of(configs: &Configs, rules: &Rules) -> Policy {
         let ElectionConfigs { min_insync_replicas: min, unclean } = ElectionConfigs::of(configs);
         let min = min.or(rules.changed.min_insync_replicas);
-        let unclean = rules.injected.unclean_election || unclean.or(rules.changed.unclean) == Some(true);
+        let unclean = rules.injected.unclean_election.is_on() || unclean.or(rules.changed.unclean) == Some(true);
         Policy {
             min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
             unclean: if unclean { Unclean::Established } else { Unclean::None },
-            asks_replicas: rules.asks_replicas && !rules.injected.unclean_election,
+            asks_replicas: rules.asks_replicas && !rules.injected.unclean_election.is_on(),
             is_tiered: is_tiered(configs),
             injected: rules.injected,
         }
@@ -191,7 +191,7 @@ pub(super) fn recompute_from(
     let outsider = || {
         let eligible = first(&|id| current.elr.contains(id));
         eligible.or_else(|| match unclean_candidates(current, |id| lives(&id), policy)[..] {
-            _ if policy.injected.elect_asynchronous => first(&|id| current.asynchronous.contains(id)),
+            _ if policy.injected.elect_asynchronous.is_on() => first(&|id| current.asynchronous.contains(id)),
             [_, _, ..] if policy.asks_replicas => None,
             ref candidates => candidates.first().copied(),
         })
@@ -233,7 +233,7 @@ pub(super) fn successor(before: &Partition, isr: BrokerList, leader: Option<Brok
     let outside = |brokers: &BrokerList| brokers.iter().copied().filter(|id| !isr.contains(id)).collect();
     let before =
         Partition { asynchronous: outside(&before.asynchronous), copying: outside(&before.copying), ..before.clone() };
-    let is_enough = !policy.injected.stay_eligible && isr.len() >= policy.minimum(before.established().len());
+    let is_enough = !policy.injected.stay_eligible.is_on() && isr.len() >= policy.minimum(before.established().len());
     let stays_eligible =
         |id: &BrokerId| (before.elr.contains(id) || before.isr.contains(id)) && !isr.contains(id) && !is_enough;
     let elr = before.replicas.iter().copied().filter(stays_eligible).collect();

@@ -203,7 +203,7 @@ pub(super) fn create_topic(
     };
     let allowed = AllowedChanges { may_change_topic_id: true, may_rotate_replicas: request.assignments.is_empty() };
     let id = placer.shard_spreader.spread(id, &mut partitions, allowed);
-    let first_epoch = if rules.injected.restart_leader_epochs { 0 } else { image.epoch_floor(&request.name) };
+    let first_epoch = if rules.injected.restart_leader_epochs.is_on() { 0 } else { image.epoch_floor(&request.name) };
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = first_epoch);
     let listing = Listing { first_epoch, ..Listing::default() }.recorded();
     let (name, is_pinned) = (request.name.clone(), !request.assignments.is_empty() && image.level() >= level::CHOICES);

@@ -242,7 +242,9 @@ fn a_queue_agrees_with_the_model() {
 #[test]
 fn the_model_finds_injected_faults() {
     let none = ShareFaults::default();
-    for injected in [ShareFaults { skip_cut: true, ..none }, ShareFaults { release_uncounted: true, ..none }] {
+    for injected in
+        [ShareFaults { skip_cut: true.into(), ..none }, ShareFaults { release_uncounted: true.into(), ..none }]
+    {
         assert!(std::panic::catch_unwind(|| run(0..20, injected)).is_err(), "{injected:?}");
     }
 }

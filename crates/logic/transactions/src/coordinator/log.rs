@@ -27,7 +27,7 @@ impl Transactions {
     pub fn on_loaded(&mut self, now: Now, effects: &mut Effects) {
         if self.stage == Stage::Loading {
             self.stage = Stage::Loaded;
-            while self.settings.bug_no_markers_after_load && self.table.pop_unsent(i64::MAX).is_some() {}
+            while self.settings.injected.no_markers_after_load.is_on() && self.table.pop_unsent(i64::MAX).is_some() {}
             self.on_high_watermark(self.high_watermark, now, effects);
         }
     }
@@ -43,7 +43,7 @@ impl Transactions {
         if self.stage != Stage::Loaded {
             return;
         }
-        let end_offset = if self.settings.bug_send_markers_early { i64::MAX } else { high_watermark };
+        let end_offset = if self.settings.injected.send_markers_early.is_on() { i64::MAX } else { high_watermark };
         while let Some((transactional_id, entry)) = self.table.pop_unsent(end_offset) {
             let Status::Prepare(outcome) = entry.state.status else { unreachable!("only these have markers") };
             effects.act(Action::SendMarkers {

@@ -42,7 +42,7 @@ fn a_key_stays_deleted_if_records_are_deleted_during_a_compaction() {
 
 #[test]
 fn a_compaction_that_goes_on_after_a_discarded_replacement_brings_a_key_back() {
-    let injected = LogFaults { compact_past_discarded: true, ..LogFaults::default() };
+    let injected = LogFaults { compact_past_discarded: true.into(), ..LogFaults::default() };
     assert_eq!(delete_during_a_compaction(LogConfig { injected, ..config() }).newest(VICTIM), Some(30));
 }
 

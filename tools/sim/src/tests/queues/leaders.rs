@@ -69,7 +69,8 @@ fn locks_expire_and_the_log_start_moves_while_a_write_waits_for_the_coordinator(
 #[test]
 fn a_replaced_leader_confirms_no_record_that_its_successor_has_delivered() {
     for accept_old_leader in [false, true] {
-        let (mut cluster, [leader, follower, _]) = apart(ShareFaults { accept_old_leader, ..ShareFaults::default() });
+        let (mut cluster, [leader, follower, _]) =
+            apart(ShareFaults { accept_old_leader: accept_old_leader.into(), ..ShareFaults::default() });
         let old = holding(&mut cluster, leader, 0..10);
         cluster.cut(leader, follower);
         cluster.until_led(follower, 0);

@@ -21,7 +21,7 @@ fn a_group_that_begins_at_the_end_gets_all_records_of_an_added_partition() {
     for (is_faulty, expected) in [(false, 0..3), (true, 0..0)] {
         let mut cluster = Cluster::ready_with(1, &[1], |broker| {
             broker.settings.push(ONE_COORDINATOR);
-            broker.injected.broker.shares.start_added_at_latest = is_faulty;
+            broker.injected.broker.shares.start_added_at_latest = is_faulty.into();
         });
         cluster.create_topic(1, &[1], &[]);
         cluster.produce_batch(1, 0, 3);

@@ -25,7 +25,7 @@ fn rejoin_with(cluster: &mut Cluster, first_offset: &str) {
 fn records_after_the_assignment_arrive_although_the_leader_moves_while_the_coordinator_is_away() {
     for (assign_before_start, expected) in [(false, 10..30), (true, 0..0)] {
         let (mut cluster, [leader, follower, coordinator]) =
-            apart(ShareFaults { assign_before_start, ..ShareFaults::default() });
+            apart(ShareFaults { assign_before_start: assign_before_start.into(), ..ShareFaults::default() });
         rejoin_with(&mut cluster, "latest");
         cluster.crash(coordinator, Crash::Power);
         let worker = cluster.worker(leader, 0);

@@ -105,7 +105,7 @@ impl ResponseDraft {
 
     /// Resizes the reserved memory to what the gathered records really take.
     pub(super) fn fit_memory_to_records(&mut self, broker: &Broker) {
-        if broker.config.injected.keep_fetched_memory {
+        if broker.config.injected.keep_fetched_memory.is_on() {
             std::mem::forget(self.reserved_memory.clone());
         }
         let (_, mut permit) = self.reserved_memory.take().unzip();

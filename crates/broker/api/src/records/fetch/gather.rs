@@ -162,7 +162,7 @@ impl RecordGatherer<'_> {
     /// short, and the fetch must be answered with what it has.
     async fn wait_for_bytes(&self, bytes: usize) -> Option<()> {
         let broker = &self.context.broker;
-        if broker.config.injected.fetch_oversleeps {
+        if broker.config.injected.fetch_oversleeps.is_on() {
             broker.rt.sleep_until(self.terms.deadline).await;
         }
         let changed = or(self.subscriptions.feed.until_bytes_arrive(bytes), broker.rt.sleep_until(self.terms.deadline));
@@ -177,7 +177,7 @@ impl RecordGatherer<'_> {
             outcome.as_ref().is_ok_and(|it| it.records.is_empty() && it.has_more(isolation))
         };
         let outcomes = self.draft.outcomes();
-        if !self.context.broker.config.injected.session_drops_unread {
+        if !self.context.broker.config.injected.session_drops_unread.is_on() {
             outcomes
                 .iter()
                 .filter(|(_, it)| lacked_room(it))

@@ -66,7 +66,7 @@ impl ConnectionFetchSessions {
     pub(crate) fn carry(&self, injected: InjectedFaults) -> Option<CarriedFetchSession> {
         let FetchSession { id, epoch, uses_topic_ids, partitions, .. } = *self.explicit.take()?;
         let mut topics = partitions.as_full_request();
-        if injected.move_forgets_offsets {
+        if injected.move_forgets_offsets.is_on() {
             topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|partition| partition.fetch_offset = 0);
         }
         Some(CarriedFetchSession { id, epoch, uses_topic_ids, topics })

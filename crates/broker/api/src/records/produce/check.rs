@@ -72,7 +72,7 @@ impl<'a> Check<'a> {
         let broker = &self.context.broker;
         self.acks().ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))?;
         let (destination, partition, shard) = locate(topic, key, index)?;
-        if broker.config.injected.check_import_in_handler && is_importing(&destination.topic.configs) {
+        if broker.config.injected.check_import_in_handler.is_on() && is_importing(&destination.topic.configs) {
             return Err(Refusal::of(ProduceError::Importing));
         }
         let gone = || Refusal::new(ResponseError::UnknownTopicOrPartition, "the topic is being deleted");

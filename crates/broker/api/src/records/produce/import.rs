@@ -118,7 +118,7 @@ impl Check<'_> {
             return Err(invalid(format!("a span has at most {IMPORT_OFFSETS_MAX} offsets, below {IMPORT_END_MAX}")));
         }
         let batches = data.records.clone().unwrap_or_default();
-        let accepts_own_ids = self.context.broker.config.injected.accept_own_producer_ids;
+        let accepts_own_ids = self.context.broker.config.injected.accept_own_producer_ids.is_on();
         let mut position = 0;
         let mut left = span.clone();
         let mut count = 0;

@@ -145,7 +145,7 @@ impl Machine {
             return;
         }
         self.sync_controller_state(now);
-        if let Some(at) = self.deaf_until(now).filter(|_| !self.rules.injected.count_deafness) {
+        if let Some(at) = self.deaf_until(now).filter(|_| !self.rules.injected.count_deafness.is_on()) {
             self.controller_state.liveness.on_deaf_until(at);
             if at == now {
                 self.standings.forget_stalls();

@@ -32,7 +32,7 @@ impl Machine {
 
     /// Passes a committed change, which the image has already, on to raft.
     pub(super) fn change_member(&mut self, change: &ChangeMember) -> Result<(), String> {
-        if self.rules.injected.promote_in_name_only && change.step() == MemberStep::Promote {
+        if self.rules.injected.promote_in_name_only.is_on() && change.step() == MemberStep::Promote {
             return Ok(());
         }
         let conf_state = self.raw.apply_conf_change(&for_raft(change)).map_err(|error| error.to_string())?;

@@ -185,7 +185,7 @@ impl Machine {
         if self.statuses.has_conflicting_history(message.from, &self.image, accepts_recovered_metadata) {
             return false;
         }
-        if self.rules.injected.vote_after_restore {
+        if self.rules.injected.vote_after_restore.is_on() {
             return true;
         }
         let candidate = EntryId { term: message.log_term, index: message.index };

@@ -77,7 +77,7 @@ impl Machine {
         store.append(ready.entries().iter().cloned()).expect("raft appends without gaps");
         let record = LogRecord::of(store.hard_state(), ready.entries());
         let mut messages = ready.take_persisted_messages();
-        if self.rules.injected.send_before_flush {
+        if self.rules.injected.send_before_flush.is_on() {
             output.messages.append(&mut messages);
         }
         // A new commit index alone can wait for the next record, because the next leader restores it. The commit of a

@@ -18,7 +18,7 @@ impl Bootstrap {
         known.insert(self.peers.local.node);
         match (&self.peers.discovery, self.accepted_voters()) {
             (Some(_), Some(accepted)) => Ok(accepted),
-            (Some(discovery), None) if !self.trusts_partial_answer.get() => discovery.voters(&known),
+            (Some(discovery), None) if !self.trusts_partial_answer.get().is_on() => discovery.voters(&known),
             _ => Ok(Vec::from_iter(known)),
         }
     }

@@ -16,7 +16,8 @@ impl Topics for Context {
 
     fn find(&self, id: record::TopicId) -> Option<KnownTopic> {
         let image = self.image();
-        let keeps_hidden = image.level() >= level::SUCCESSORS && !self.config.injected.drop_offsets_of_hidden_topics;
+        let keeps_hidden =
+            image.level() >= level::SUCCESSORS && !self.config.injected.drop_offsets_of_hidden_topics.is_on();
         image.topic_known_as(id.into()).filter(|topic| keeps_hidden || !topic.is_hidden()).map(|topic| known(topic))
     }
 

@@ -49,7 +49,7 @@ impl LogDir {
         let one_at_a_time = self.emptying.lock().await;
         self.works()?;
         let is_forgotten = last_entry < self.journal.borrow().first_replayable_entry();
-        if is_forgotten || self.cx.config.injected.log.replay_what_was_cut {
+        if is_forgotten || self.cx.config.injected.log.replay_what_was_cut.is_on() {
             return Ok(());
         }
         // First let the logs without recent writes write back. They may be thousands, so the journal stays open for the

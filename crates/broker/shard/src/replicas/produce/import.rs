@@ -50,12 +50,12 @@ impl Produces {
         let now = self.cx.rt.now();
         let injected = &self.cx.config.injected;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
-        if !replica.log.config().is_importing && !injected.check_import_in_handler {
+        if !replica.log.config().is_importing && !injected.check_import_in_handler.is_on() {
             return Err(ImportError::NotImporting);
         }
         replica.metrics.import.on_copier_heard(self.cx.monotonic_ms());
         self.admit(replica, Acks::All, now)?;
-        if replica.client_offsets().end != part.span.start && !injected.import_anywhere {
+        if replica.client_offsets().end != part.span.start && !injected.import_anywhere.is_on() {
             return Err(ImportError::EndsElsewhere(replica.client_offsets()));
         }
         if !part.span.is_empty() && replica.is_at_disk_limit(now) {

@@ -20,7 +20,7 @@ fn joined(partitions: i32) -> Broker {
 fn added_partitions_start_at_zero_even_if_the_group_was_empty() {
     for (is_faulty, start) in [(false, 0), (true, -1)] {
         let mut broker = joined(1);
-        broker.settings.share_faults.start_added_at_latest = is_faulty;
+        broker.settings.injected.shares.start_added_at_latest = is_faulty.into();
         broker.fail_over();
         broker.set_topic("t", 2);
         broker.share("a", 1);
@@ -58,7 +58,7 @@ fn an_empty_group_gets_its_start_in_added_partitions_once_the_budget_allows() {
 fn a_load_fences_earlier_leaders_at_later_coordinators_too() {
     for (is_faulty, result) in [(false, Err(Fenced)), (true, Ok(()))] {
         let mut broker = joined(1);
-        broker.settings.share_faults.accept_old_leader = is_faulty;
+        broker.settings.injected.shares.accept_old_leader = is_faulty.into();
         let (old, new) = (broker.lead(0, 1, 1), broker.lead(0, 2, 2));
         broker.fail_over();
         assert_eq!((broker.store(&old), broker.read(0, 1)), (result, Err(Fenced)));

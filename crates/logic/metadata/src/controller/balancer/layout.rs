@@ -11,6 +11,7 @@
 
 use std::ops::Range;
 
+use model::injected::Fault;
 use model::{BrokerId, PartitionId};
 use smallvec::SmallVec;
 
@@ -37,7 +38,7 @@ pub(super) struct Layout {
     pub(super) classes: [Vec<Range<usize>>; 2],
     replicas_max: usize,
     /// An injected fault.
-    crosses_any_site: bool,
+    crosses_any_site: Fault,
 }
 
 pub(super) struct Node {
@@ -154,7 +155,8 @@ impl Layout {
     /// Whether the sites let a move take a replica, or the leadership, from one broker to another. A partition in
     /// one site stays there: a new vote makes another site a home, if only for the seconds of a switch.
     pub(super) fn keeps_sites(&self, part: &Part, from: usize, to: usize) -> bool {
-        let spans_sites = || self.crosses_any_site || part.replicas.iter().any(|other| !self.share_site(from, *other));
+        let spans_sites =
+            || self.crosses_any_site.is_on() || part.replicas.iter().any(|other| !self.share_site(from, *other));
         self.share_site(from, to) || !part.is_placed && self.are_at_home(from, to) && spans_sites()
     }
 
@@ -243,7 +245,7 @@ fn nodes(situation: &Situation) -> Vec<Node> {
             state: *state,
             is_ready: *state == BrokerState::Steady && !busy.contains(id),
             location,
-            is_home: homes[location.site] || situation.injected.balance_across_sites,
+            is_home: homes[location.site] || situation.injected.balance_across_sites.is_on(),
             replicas: 0,
             used_bytes: space.map_or(0, |space| space.total_bytes.saturating_sub(space.free_bytes)) as f64,
             total_bytes: space.map_or(f64::INFINITY, |space| space.total_bytes as f64),

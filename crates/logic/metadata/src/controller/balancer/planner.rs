@@ -146,7 +146,7 @@ pub fn plan(situation: &Situation) -> Plan {
     let take = |layout: &mut Layout| (layout.heirs(), layout.take_moves());
     let mut stuck = sites::place(layout, &situation.image);
     stuck.extend(evacuate::brokers(layout, BrokerState::Draining, Goal::Drain));
-    if situation.injected.refill_drained_brokers {
+    if situation.injected.refill_drained_brokers.is_on() {
         let drained = layout.nodes.iter_mut().filter(|node| node.state == BrokerState::Draining);
         drained.for_each(|node| (node.state, node.is_ready) = (BrokerState::Steady, true));
     }

@@ -55,7 +55,7 @@ impl Produces {
         producer_id: ProducerId,
         options: AppendOptions,
     ) -> Option<UndeletionFacts> {
-        if self.cx.config.injected.undelete_with_old_sequences {
+        if self.cx.config.injected.undelete_with_old_sequences.is_on() {
             return None;
         }
         let log = &replica.log;
@@ -80,11 +80,11 @@ impl Produces {
 
     fn overtaking_facts(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> OvertakingFacts {
         let AppendOptions { now, refused_at, .. } = options;
-        if self.cx.config.injected.append_overtaking_batches {
+        if self.cx.config.injected.append_overtaking_batches.is_on() {
             return OvertakingFacts::default();
         }
         let mut refusals = self.refusals.borrow_mut().facts_about(part.partition, &part.header, now);
-        if self.cx.config.injected.overtake_corrupt_batches {
+        if self.cx.config.injected.overtake_corrupt_batches.is_on() {
             refusals.since_corrupt_batch = None;
         }
         let is_leader_new =
