@@ -1,10 +1,11 @@
-//! Shows the stored results: the tables of the manual, and the README's chart.
+//! Shows the stored results: the tables of the manual, and the README's sentence and chart.
 //!
 //! Invariants: in a page, only the text between the markers changes. That text and the chart depend on nothing but the
 //!   table of measurements and the stored results. No stored row is left out, and the losses of named loads are marked.
 
 mod batches;
 mod chart;
+mod headline;
 mod origins;
 
 use std::collections::BTreeSet;
@@ -13,36 +14,42 @@ use std::fs;
 use anyhow::{Context, Result};
 use batches::BatchRemark;
 pub(crate) use chart::CHART;
-use chart::Chart;
+use headline::Headline;
 use project::workspace;
 
 use crate::shapes::{SHAPES, Shape};
 use crate::statistics::Spread;
 use crate::stored::{self, StoredRow};
-use crate::table::{self, MEASURING, Method, PERFORMANCE, Row, Section};
-use crate::turns::{BATCH, CPU, Figure, MB_PER_S, P50, P99, RATE, SLEEPS, Side, Turns, WRITTEN};
+use crate::table::{self, Method, Row, Section};
+use crate::turns::{BATCH, CPU, Figure, MB_PER_S, P50, P99, Side, Turns, WRITTEN};
+
+const PERFORMANCE: &str = "docs/reference/performance.md";
+const MEASUREMENTS: &str = "docs/internals/measurements.md";
 
 const BEGIN: &str = "<!-- written by cargo xtask measure -->\n";
 const END: &str = "<!-- end -->\n";
 
 /// The columns of the table that has Chronik's own figures under the named loads.
-const OWN_COLUMNS: [Figure; 8] = [MB_PER_S, RATE, P50, P99, CPU, WRITTEN, SLEEPS, BATCH];
-/// The columns of the table of ratios. Each has its heading, the side that Chronik's figure is divided by, the figure,
-/// and the rule for a loss.
-const RATIO_COLUMNS: [(&str, Side, Figure, Loss); 12] = [
+const OWN_COLUMNS: [Figure; 6] = [MB_PER_S, P50, P99, CPU, WRITTEN, BATCH];
+const OVER_KAFKA: [RatioColumn; 4] = [
     ("rate over Kafka", Side::Kafka, MB_PER_S, Loss::BelowOne),
-    ("rate over Kafka in long turns", Side::KafkaLong, MB_PER_S, Loss::BelowOne),
-    ("rate over flushing Kafka", Side::KafkaFlush, MB_PER_S, Loss::BelowOne),
     ("p99 over Kafka", Side::Kafka, P99, Loss::AboveOne),
-    ("p99 over Kafka in long turns", Side::KafkaLong, P99, Loss::AboveOne),
     ("CPU over Kafka", Side::Kafka, CPU, Loss::AboveOne),
     ("bytes written over Kafka", Side::Kafka, WRITTEN, Loss::AboveOne),
-    ("batch over Kafka", Side::Kafka, BATCH, Loss::Never),
+];
+/// Few loads have these sides, so their ratios get a table of their own.
+const OVER_OTHER_SIDES: [RatioColumn; 7] = [
+    ("rate over Kafka in long turns", Side::KafkaLong, MB_PER_S, Loss::BelowOne),
+    ("p99 over Kafka in long turns", Side::KafkaLong, P99, Loss::AboveOne),
+    ("rate over flushing Kafka", Side::KafkaFlush, MB_PER_S, Loss::BelowOne),
     ("CPU over the floor", Side::Floor, CPU, Loss::Never),
     ("p99 over the floor", Side::Floor, P99, Loss::Never),
     ("rate over the baseline", Side::Baseline, MB_PER_S, Loss::Never),
     ("CPU over the baseline", Side::Baseline, CPU, Loss::Never),
 ];
+
+/// A column's heading, the side that Chronik's figure is divided by, the figure, and the rule for a loss.
+type RatioColumn = (&'static str, Side, Figure<'static>, Loss);
 
 /// The values for which a ratio is printed in bold, as a loss against Kafka.
 enum Loss {
@@ -54,7 +61,7 @@ enum Loss {
 /// The heading and the text of each cell in a line of a table.
 type Line = Vec<(&'static str, String)>;
 
-/// Rewrites the chart, and the generated part of each page.
+/// Rewrites the chart, and the generated parts of each page.
 pub(crate) fn write() -> Result<()> {
     files()?.into_iter().try_for_each(|(path, text)| fs::write(workspace::root().join(path), text).context(path))
 }
@@ -63,32 +70,27 @@ pub(crate) fn write() -> Result<()> {
 fn files() -> Result<Vec<(&'static str, String)>> {
     let all = stored::all()?;
     let sections = table::sections();
-    let file = |(path, text): (&'static str, String)| {
-        Ok((
-            path,
-            replace_generated_part(&workspace::read(path)?, &text).with_context(|| format!("{path} has no markers"))?,
-        ))
+    let headline = Headline::of(&sections, &all);
+    let page = |path: &'static str, parts: &[String]| {
+        let text = replace_generated_parts(&workspace::read(path)?, parts);
+        anyhow::Ok((path, text.with_context(|| format!("{path} needs {} pairs of markers", parts.len()))?))
     };
-    let is_shown = |shape: &&Shape| {
-        sections
-            .iter()
-            .flat_map(|section| measured(section, &all))
-            .any(|(row, _)| matches!(row.method, Method::Load(load) if load.name == shape.name))
-    };
-    let loads = markdown(SHAPES.iter().filter(is_shown).map(describe_load));
-    let performance = format!("{}### The loads\n\n{loads}", page(PERFORMANCE, &all));
-    let chart = Chart::of(&sections, &all);
-    [("README.md", chart.markdown()), (PERFORMANCE, performance), (MEASURING, page(MEASURING, &all))]
-        .into_iter()
-        .map(file)
-        .chain([Ok((CHART, chart.svg()))])
-        .collect()
+    Ok(vec![
+        page("README.md", &[headline.sentence(), chart::markdown(&headline)])?,
+        page(PERFORMANCE, &[headline.disks(), headline.table()])?,
+        page(MEASUREMENTS, &[measurements(&sections, &all, &headline)])?,
+        (CHART, chart::svg(&headline)),
+    ])
 }
 
-/// Returns `page` with `text` in place of its generated part, or `None` if the page lacks a marker.
-fn replace_generated_part(page: &str, text: &str) -> Option<String> {
-    let (before, rest) = page.split_once(BEGIN)?;
-    Some(format!("{before}{BEGIN}{text}{END}{}", rest.split_once(END)?.1))
+/// Returns `page` with `parts` in place of its generated parts, or `None` unless it has a pair of markers for each.
+fn replace_generated_parts(page: &str, parts: &[String]) -> Option<String> {
+    let mut pieces = page.split(BEGIN);
+    let mut text = pieces.next()?.to_owned();
+    for part in parts {
+        text += &format!("{BEGIN}{part}{END}{}", pieces.next()?.split_once(END)?.1);
+    }
+    pieces.next().is_none().then_some(text)
 }
 
 /// The rows of a section that have a stored result.
@@ -96,32 +98,48 @@ fn measured<'a>(section: &'a Section, all: &'a [StoredRow]) -> Vec<(&'a Row, &'a
     section.rows.iter().filter_map(|row| Some((row, all.iter().find(|stored| stored.row == row.name)?))).collect()
 }
 
-/// The generated text of the page at `path`: all sections that the page shows.
-fn page(path: &str, all: &[StoredRow]) -> String {
-    let sections = table::sections();
-    sections.iter().filter(|section| section.page == Some(path)).map(|section| section_text(section, all)).collect()
+/// The generated text of the page of all measurements: the machine, the loads, and the tables under each heading.
+fn measurements(sections: &[Section], all: &[StoredRow], headline: &Headline) -> String {
+    let rows = Vec::from_iter(sections.iter().flat_map(|section| measured(section, all)));
+    let origins = origins::describe(&Vec::from_iter(rows.iter().map(|(row, stored)| (&*row.name, &stored.origin))));
+    let is_shown = |shape: &&Shape| {
+        rows.iter().any(|(row, _)| matches!(row.method, Method::Load(load) if load.name == shape.name))
+    };
+    let loads = markdown(SHAPES.iter().filter(is_shown).map(describe_load));
+    let mut text = format!("## The machine\n\n{origins}## The loads\n\n{loads}");
+    let mut headings = BTreeSet::new();
+    for heading in sections.iter().map(|section| section.heading).filter(|heading| headings.insert(*heading)) {
+        let under_heading = Vec::from_iter(sections.iter().filter(|section| section.heading == heading));
+        text += &sections_text(&under_heading, all, headline);
+    }
+    text
 }
 
-/// A section's heading and tables, the command that measures it, and where its figures come from. The text
-/// is empty if no row of the section has a stored result.
-fn section_text(section: &Section, all: &[StoredRow]) -> String {
-    let rows = measured(section, all);
+/// The common heading of `sections`, the command that measures them, and their tables. The text is empty if none of
+/// their rows has a stored result.
+fn sections_text(sections: &[&Section], all: &[StoredRow], headline: &Headline) -> String {
+    let rows = sections.iter().flat_map(|section| measured(section, all));
+    let rows = Vec::from_iter(rows.map(|(row, stored)| (row, &stored.turns)));
     if rows.is_empty() {
         return String::new();
     }
-    let mut text = format!("### {}\n\n", section.title);
-    if !section.introduction.is_empty() {
+    let names = Vec::from_iter(sections.iter().map(|section| section.name));
+    let mut text = format!("## {}\n\n`cargo xtask measure {}`\n\n", sections[0].heading, names.join(" "));
+    for section in sections.iter().filter(|section| !section.introduction.is_empty()) {
         text += &format!("{}\n\n", section.introduction);
     }
-    text += &tables(&Vec::from_iter(rows.iter().map(|(row, stored)| (*row, &stored.turns))));
-    text += &format!("`cargo xtask measure {}` measures these rows.\n", section.name);
-    let is_unmeasured = |row: &&Row| all.iter().all(|stored| stored.row != row.name);
-    let unmeasured = Vec::from_iter(section.rows.iter().filter(is_unmeasured).map(short_name));
+    text += &tables_beside(&rows, headline);
+    let names = sections.iter().flat_map(|section| &section.rows).map(|row| &*row.name);
+    let unmeasured = Vec::from_iter(names.filter(|name| all.iter().all(|stored| stored.row != *name)));
     if !unmeasured.is_empty() {
-        text += &format!("Not measured yet: `{}`.\n", unmeasured.join("`, `"));
+        text += &format!("Not measured yet: `{}`.\n\n", unmeasured.join("`, `"));
     }
-    let origins = Vec::from_iter(rows.iter().map(|(row, stored)| (short_name(row), &stored.origin)));
-    format!("{text}{}\n", origins::describe(&origins))
+    text
+}
+
+/// The section in a row's full name.
+fn section_of(row_name: &str) -> &str {
+    row_name.split('/').next().unwrap_or_default()
 }
 
 /// The row's name without its section.
@@ -129,57 +147,78 @@ fn short_name(row: &Row) -> &str {
     row.name.rsplit('/').next().unwrap_or_default()
 }
 
-/// Returns the results as Markdown. Named loads get a table of Chronik's figures and a table of ratios. Other rows get
+/// Returns the results as Markdown. Named loads get a table of Chronik's figures, and tables of ratios. Other rows get
 /// a line for each of their figures. Footnotes about the clients' batches follow the tables.
 pub(crate) fn tables(rows: &[(&Row, &Turns)]) -> String {
+    tables_beside(rows, &Headline::default())
+}
+
+/// Like [`tables`], but without Chronik's own figures for the lines of the `headline`, whose table has them.
+fn tables_beside(rows: &[(&Row, &Turns)], headline: &Headline) -> String {
+    let results = Vec::from_iter(rows.iter().flat_map(|(row, turns)| by_shards(row, turns)));
+    let do_shards_differ = results.iter().any(|(_, shards, _)| *shards != results[0].1);
     let mut own = Vec::new();
-    let mut ratios = Vec::new();
+    let mut over_kafka = Vec::new();
+    let mut over_other_sides = Vec::new();
     let mut others = Vec::new();
     let mut remarks = Vec::new();
-    for (row, shards, turns) in rows.iter().flat_map(|(row, turns)| by_shards(row, turns)) {
-        let turns = &turns;
-        let with_shards = shards.map(|shards| format!(" with {}", count_of_shards(shards))).unwrap_or_default();
+    for (row, shards, turns) in &results {
+        let named_shards = do_shards_differ.then_some(*shards);
+        let with_shards = named_shards.map(|shards| format!(" with {}", count_of_shards(shards))).unwrap_or_default();
         for side in [Side::Kafka, Side::KafkaFlush] {
             let subject = format!("`{}`{with_shards}", short_name(row));
             remarks.extend(BatchRemark::of(row, turns, side).map(|remark| (subject, remark)));
         }
-        let name = match turns.failed_count() {
-            0 => short_name(row).to_owned(),
-            failed => format!("{} (failed turns: {failed})", short_name(row)),
-        };
-        let Method::Load(shape) = row.method else {
+        let name = name_with_failures(row, turns);
+        if !matches!(row.method, Method::Load(_)) {
             others.extend(figure_lines(name, row, turns));
             continue;
-        };
-        let label = [("load", name), ("shards", shards.map(|shards| shards.to_string()).unwrap_or_default())];
-        let medians = OWN_COLUMNS
-            .map(|figure| (figure.heading, turns.median(Side::Chronik, figure).map(number).unwrap_or_default()));
-        // The floor reports latencies only for a load with a fixed rate.
-        let floor_p99 = turns.median(Side::Floor, P99).map(number).unwrap_or_default();
-        own.push([&label[..], &medians, &[("the floor's p99, ms", floor_p99)]].concat());
-        let cells = RATIO_COLUMNS.map(|(heading, side, figure, loss)| {
-            let ratio = turns.ratio(side, figure).filter(|_| figure.key != MB_PER_S.key || shape.rates.is_none());
-            let is_loss = |ratio: Spread| match loss {
-                Loss::BelowOne => ratio.median < 1.0,
-                Loss::AboveOne => ratio.median > 1.0,
-                Loss::Never => false,
-            };
-            let sign = if figure.key == BATCH.key { String::new() } else { batches::sign(row, turns, side) };
-            (heading, ratio.map(|ratio| bold_if(is_loss(ratio), spread(ratio)) + &sign).unwrap_or_default())
-        });
-        if cells.iter().any(|(_, text)| !text.is_empty()) {
-            ratios.push([&label[..], &cells].concat());
+        }
+        let label = [("load", name), ("shards", named_shards.map(|shards| shards.to_string()).unwrap_or_default())];
+        if !headline.has_line(row, *shards) {
+            let medians = OWN_COLUMNS
+                .map(|figure| (figure.heading, turns.median(Side::Chronik, figure).map(number).unwrap_or_default()));
+            own.push([&label[..], &medians].concat());
+        }
+        for (table, columns) in [(&mut over_kafka, &OVER_KAFKA[..]), (&mut over_other_sides, &OVER_OTHER_SIDES[..])] {
+            let cells = Vec::from_iter(columns.iter().map(|column| ratio_cell(row, turns, column)));
+            if cells.iter().any(|(_, text)| !text.is_empty()) {
+                table.push([&label[..], &cells].concat());
+            }
         }
     }
-    [own, ratios, others].map(markdown).concat() + &batches::footnotes(remarks)
+    [own, over_kafka, over_other_sides, others].map(markdown).concat() + &batches::footnotes(remarks)
 }
 
-/// Splits a result into one for each Chronik that took part. If there were several, each comes with its shards.
-fn by_shards<'a>(row: &'a Row, turns: &Turns) -> impl Iterator<Item = (&'a Row, Option<u32>, Turns)> {
-    let shards = move |side| turns.0.contains_key(&Side::Chronik15).then(|| row.setup.shards_of(side));
+fn name_with_failures(row: &Row, turns: &Turns) -> String {
+    match turns.failed_count() {
+        0 => short_name(row).to_owned(),
+        failed => format!("{} (failed turns: {failed})", short_name(row)),
+    }
+}
+
+fn ratio_cell(row: &Row, turns: &Turns, (heading, side, figure, loss): &RatioColumn) -> (&'static str, String) {
+    let text = |ratio: Spread| {
+        let is_loss = match loss {
+            Loss::BelowOne => ratio.median < 1.0,
+            Loss::AboveOne => ratio.median > 1.0,
+            Loss::Never => false,
+        };
+        bold_if(is_loss, spread(ratio)) + &batches::sign(row, turns, *side)
+    };
+    (heading, turns.ratio(*side, *figure).filter(|_| !is_fixed(row, *figure)).map(text).unwrap_or_default())
+}
+
+/// Whether the row's load prescribes the figure, so that no side can win it.
+fn is_fixed(row: &Row, figure: Figure) -> bool {
+    figure.key == MB_PER_S.key && matches!(row.method, Method::Load(shape) if shape.rates.is_some())
+}
+
+/// Splits a result into one for each Chronik that took part, with its number of shards.
+fn by_shards<'a>(row: &'a Row, turns: &Turns) -> impl Iterator<Item = (&'a Row, u32, Turns)> {
     [Side::Chronik, Side::Chronik15]
         .into_iter()
-        .filter_map(move |side| Some((row, shards(side), turns.seen_from(side)?)))
+        .filter_map(move |side| Some((row, row.setup.shards_of(side), turns.seen_from(side)?)))
 }
 
 fn count_of_shards(shards: u32) -> String {

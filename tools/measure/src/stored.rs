@@ -36,7 +36,7 @@ pub(crate) struct Origin {
     pub kernel: String,
     /// A description of the file system and the disk that had the brokers' data.
     pub storage: String,
-    /// A remark that the docs print below the row's table, such as how Kafka was warmed up. It has whole sentences.
+    /// A remark that the docs print with the machine, such as how Kafka was warmed up. It has whole sentences.
     pub note: String,
 }
 

@@ -5,7 +5,7 @@ mod sections;
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-pub(crate) use sections::{MEASURING, PERFORMANCE, sections};
+pub(crate) use sections::sections;
 use serde_json::Value;
 
 use crate::disk::Disk;
@@ -13,14 +13,14 @@ use crate::rig::Rig;
 use crate::shapes::Shape;
 use crate::turns::{Figure, Side, Turns};
 
-/// Related measurements, which have a common name on the command line and a common heading in the docs.
+/// Related measurements, which have a common name on the command line.
 pub(crate) struct Section {
     pub name: &'static str,
     pub title: &'static str,
+    /// The heading in the docs. Sections with the same heading share their tables.
+    pub heading: &'static str,
     /// A paragraph that the docs print above the section's tables. It describes the method, and states no result.
     pub introduction: &'static str,
-    /// The path of the page that shows the section. If it is `None`, the results are printed and not stored.
-    pub page: Option<&'static str>,
     pub rows: Vec<Row>,
 }
 

@@ -39,9 +39,9 @@ pub(crate) const CPU_EACH: Figure = Figure::new("cpu_us_each", "CPU for each, µ
 /// The bytes that a replica writes for each byte of record values.
 pub(crate) const WRITTEN: Figure = Figure::new("write_amplification", "bytes written");
 /// How often in a second the brokers' threads give up their processor to wait.
-pub(crate) const SLEEPS: Figure = Figure::new("sleeps_per_s", "sleeps/s");
+pub(crate) const SLEEPS: Figure = Figure::new("sleeps_per_s", "");
 /// The mean number of records in the batches that the producers have sent.
-pub(crate) const BATCH: Figure = Figure::new("records_per_batch", "records in a batch");
+pub(crate) const BATCH: Figure = Figure::new("records_per_batch", "batch");
 pub(crate) const COMMIT_P50: Figure = Figure::new("commit_p50_ms", "p50 of the commit, ms");
 /// The longest time for which the clients made no progress after a leader failed.
 pub(crate) const PAUSE: Figure = Figure::new("gap_ms", "pause, ms");

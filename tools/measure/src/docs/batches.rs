@@ -56,8 +56,7 @@ pub(super) fn footnotes(remarks: impl IntoIterator<Item = (String, BatchRemark)>
             BatchRemark::Different { other_side, chronik_records, other_records } => {
                 let other = if other_side == Side::KafkaFlush { "flushing Kafka" } else { "Kafka" };
                 text += &format!(
-                    "{} In {name}, the client sent the brokers different batches: {} records in a batch to \
-                     Chronik, and {} to {other}.\n\n",
+                    "{} In {name}, a batch had {} records for Chronik, and {} for {other}.\n\n",
                     remark.sign(),
                     number(chronik_records),
                     number(other_records),

@@ -7,60 +7,30 @@
 //! Why the picture has an opaque background: a browser may choose the picture's colours by the system's theme, while
 //!   the page around it has the other theme.
 
-use super::batches::{self, BatchRemark};
-use super::{count_of_shards, measured, number, short_name};
-use crate::stored::{Origin, StoredRow};
-use crate::table::{Method, Row, Section};
-use crate::turns::{CPU, Figure, MB_PER_S, P99, Side, Turns, WRITTEN};
+use super::batches;
+use super::headline::{Headline, HeadlineLine};
+use super::{is_fixed, number};
+use crate::stored::Origin;
+use crate::turns::{CPU, Figure, MB_PER_S, P99, Side, WRITTEN};
 
 /// The path of the chart in the repository.
 pub(crate) const CHART: &str = "docs/speed.svg";
 
-/// Lines of the chart that have the same brokers and the same storage, under a common heading.
-struct Group {
-    storage: &'static str,
-    /// The Chronik whose bars are drawn.
-    side: Side,
-    rows: &'static [&'static str],
-}
-
-/// Clusters come first, because that is how brokers are run.
-#[rustfmt::skip]
-const GROUPS: [Group; 5] = [
-    Group { storage: "fast device", side: Side::Chronik15, rows: &[
-        "three/bulk", "three/many-producers", "three/one-record", "three-everyday/keyed", "three-everyday/keyed-firehose",
-    ] },
-    Group { storage: "fast device", side: Side::Chronik, rows: &["three/bulk", "three/many-producers", "three-everyday/keyed"] },
-    Group { storage: "fast device", side: Side::Chronik, rows: &["fast/bulk", "fast/many-producers", "fast/one-record"] },
-    Group { storage: "slow disk", side: Side::Chronik, rows: &["slow/bulk", "slow/many-producers", "slow/one-record"] },
-    Group { storage: "fast device", side: Side::Chronik, rows: &["librdkafka-15/keyed-librdkafka", "librdkafka-15/fan-out-librdkafka"] },
-];
-/// The loads that the chart shows: the largest requests, the smallest ones, and ordinary ones. Each load has a label of
-/// two lines, for a reader who has seen no other page.
-const LOADS: [(&str, [&str; 2]); 7] = [
-    ("bulk", ["4 producers", "raw batches of 500 KiB"]),
-    ("many-producers", ["32 producers", "raw batches of 15 KiB"]),
-    ("one-record", ["One record at a time", "librdkafka, 256 bytes"]),
-    ("keyed", ["8 producers, 1 group", "with keys, at a fixed rate"]),
-    ("keyed-firehose", ["2 busy producers, 1 group", "with keys, at a fixed rate"]),
-    ("keyed-librdkafka", ["8 producers, 1 group", "librdkafka at a fixed rate"]),
-    ("fan-out-librdkafka", ["2 producers, 8 groups", "librdkafka at a fixed rate"]),
-];
+const ALTERNATIVE_TEXT: &str = "Bar chart of the rate, p99 latency, CPU time and write amplification of Chronik and \
+    Kafka, for three brokers and for one. The page Performance has the same figures as a table.";
 
 /// A column of the chart, which shows one figure for every load.
 struct Column {
     figure: Figure<'static>,
     heading: &'static str,
-    /// The figure's name in the picture's alternative text.
-    noun: &'static str,
     is_higher_better: bool,
 }
 
 const COLUMNS: [Column; 4] = [
-    Column { figure: MB_PER_S, heading: "Rate, MB/s", noun: "rate", is_higher_better: true },
-    Column { figure: P99, heading: "p99 latency, ms", noun: "p99 latency", is_higher_better: false },
-    Column { figure: CPU, heading: "CPU time, s/GB", noun: "CPU time", is_higher_better: false },
-    Column { figure: WRITTEN, heading: "Write amplification", noun: "write amplification", is_higher_better: false },
+    Column { figure: MB_PER_S, heading: "Rate, MB/s", is_higher_better: true },
+    Column { figure: P99, heading: "p99 latency, ms", is_higher_better: false },
+    Column { figure: CPU, heading: "CPU time, s/GB", is_higher_better: false },
+    Column { figure: WRITTEN, heading: "Write amplification", is_higher_better: false },
 ];
 
 /// The two brokers, in the order of their bars. A side's name is also the CSS class of its colour.
@@ -99,93 +69,41 @@ line { stroke: #818b98 }
 </style>
 ";
 
-/// A load that has a stored result beside Kafka, and so a line in the chart.
-struct ChartLine<'a> {
-    /// The heading of the line's group.
-    title: String,
-    label: [&'static str; 2],
-    row: &'a Row,
-    shards: u32,
-    turns: Turns,
-    origin: &'a Origin,
+/// The README's text for the chart: the picture, and the footnotes about batches.
+pub(super) fn markdown(headline: &Headline) -> String {
+    format!("![{ALTERNATIVE_TEXT}]({CHART})\n\n{}", headline.footnotes())
 }
 
-pub(super) struct Chart<'a> {
-    lines: Vec<ChartLine<'a>>,
-}
-
-impl<'a> Chart<'a> {
-    pub(super) fn of(sections: &'a [Section], all: &'a [StoredRow]) -> Self {
-        let line = |group: &Group, name: &str| {
-            let mut rows = sections.iter().flat_map(|section| measured(section, all));
-            let (row, stored) = rows.find(|(row, _)| row.name == name)?;
-            let &(_, label) = LOADS.iter().find(|(load, _)| *load == short_name(row))?;
-            let turns = stored.turns.seen_from(group.side).filter(|turns| turns.0.contains_key(&Side::Kafka))?;
-            let shards = row.setup.shards_of(group.side);
-            let brokers = if row.setup.nodes == 1 { "One broker" } else { "Three brokers, three replicas" };
-            let title = format!("{brokers}, {}, {}", count_of_shards(shards), group.storage);
-            Some(ChartLine { title, label, row, shards, turns, origin: &stored.origin })
-        };
-        Self { lines: GROUPS.iter().flat_map(|group| group.rows.iter().filter_map(|name| line(group, name))).collect() }
-    }
-
-    /// The README's text for the chart: the picture, and the footnotes about batches.
-    pub(super) fn markdown(&self) -> String {
-        let remark = |line: &ChartLine| {
-            let subject = format!("`{}` with {}", line.row.name, count_of_shards(line.shards));
-            BatchRemark::of(line.row, &line.turns, Side::Kafka).map(|remark| (subject, remark))
-        };
-        format!(
-            "![{}]({CHART})\n\n{}",
-            self.alternative_text(),
-            batches::footnotes(self.lines.iter().filter_map(remark))
-        )
-    }
-
-    /// Says for each column under how many loads each broker is better.
-    fn alternative_text(&self) -> String {
-        let mut text = format!("Bar chart of Chronik and Kafka under {} loads.", self.lines.len());
-        for column in &COLUMNS {
-            let wins = |side| self.lines.iter().filter(|line| line.better_side(column) == Some(side)).count();
-            let [chronik, kafka] = SIDES.map(wins);
-            text += &format!(" In {}, Chronik is better under {chronik} and Kafka under {kafka}.", column.noun);
+pub(super) fn svg(headline: &Headline) -> String {
+    let mut body = head() + &machine(&headline.lines);
+    let mut top = HEAD_HEIGHT;
+    for lines in headline.groups() {
+        body += &group_heading(&lines[0], top);
+        top += GROUP_HEADING_HEIGHT;
+        for line in lines {
+            body += &line.svg(top);
+            top += LOAD_HEIGHT;
         }
-        text
     }
-
-    pub(super) fn svg(&self) -> String {
-        let mut body = head();
-        let mut top = HEAD_HEIGHT;
-        for lines in self.lines.chunk_by(|one, other| one.title == other.title) {
-            body += &group_heading(lines, top);
-            top += GROUP_HEADING_HEIGHT;
-            for line in lines {
-                body += &line.svg(top);
-                top += LOAD_HEIGHT;
-            }
-        }
-        let height = top + MARGIN / 2;
-        format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
-             viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n<!-- written by cargo xtask measure -->\n\
-             <title>{}</title>\n{STYLE}\
-             <rect class=\"card\" x=\"0.5\" y=\"0.5\" width=\"{}\" height=\"{}\" rx=\"6\"/>\n{body}</svg>\n",
-            self.alternative_text(),
-            WIDTH - 1,
-            height - 1,
-        )
-    }
+    let height = top + MARGIN / 2;
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
+         viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n<!-- written by cargo xtask measure -->\n\
+         <title>{ALTERNATIVE_TEXT}</title>\n{STYLE}\
+         <rect class=\"card\" x=\"0.5\" y=\"0.5\" width=\"{}\" height=\"{}\" rx=\"6\"/>\n{body}</svg>\n",
+        WIDTH - 1,
+        height - 1,
+    )
 }
 
-impl ChartLine<'_> {
+impl HeadlineLine<'_> {
     fn median(&self, side: Side, column: &Column) -> Option<f64> {
         self.turns.median(side, column.figure)
     }
 
     /// Returns `None` for a tie, for a missing figure, and for the rate of a load whose rate is fixed.
     fn better_side(&self, column: &Column) -> Option<Side> {
-        let is_rate_fixed = matches!(self.row.method, Method::Load(shape) if shape.rates.is_some());
-        if is_rate_fixed && column.figure.key == MB_PER_S.key {
+        if is_fixed(self.row, column.figure) {
             return None;
         }
         let ratio = self.turns.ratio(Side::Kafka, column.figure)?;
@@ -243,19 +161,24 @@ fn head() -> String {
     svg
 }
 
-/// Draws the title of a group's `lines`, and the machines and commits that they were measured on.
-fn group_heading(lines: &[ChartLine], top: usize) -> String {
-    let describe = |Origin { commit, cpu, cores, .. }: &Origin| format!("{cores} cores ({cpu}), commit {commit:.7}");
-    let mut origins = Vec::from_iter(lines.iter().map(|line| describe(line.origin)));
-    origins.sort();
-    origins.dedup();
-    let origin = if origins.len() == 1 { origins.remove(0) } else { "several commits or machines".to_owned() };
+/// Draws the machine that the `lines` were measured on.
+fn machine(lines: &[HeadlineLine]) -> String {
+    let describe = |Origin { cpu, cores, .. }: &Origin| format!("{cores} cores ({cpu})");
+    let mut machines = Vec::from_iter(lines.iter().map(|line| describe(line.origin)));
+    machines.dedup();
+    text("muted", MARGIN, 74, if machines.len() == 1 { &machines[0] } else { "several machines" })
+}
+
+/// Draws the title of the group that begins with `line`, and the speed of its disk.
+fn group_heading(line: &HeadlineLine, top: usize) -> String {
+    let speed = line.disk_ms.map(|ms| format!("On this disk, a flushed record takes {} ms.", number(ms)));
     let rule = format!(
         "<line x1=\"{MARGIN}\" y1=\"{0}.5\" x2=\"{1}\" y2=\"{0}.5\" opacity=\"0.5\"/>\n",
         top + 4,
         WIDTH - MARGIN
     );
-    rule + &text("bold", MARGIN, top + 24, &lines[0].title) + &text("muted", column_left(2), top + 24, &origin)
+    rule + &text("bold", MARGIN, top + 24, &line.title)
+        + &text("muted", column_left(2), top + 24, &speed.unwrap_or_default())
 }
 
 fn column_left(index: usize) -> usize {
@@ -269,20 +192,4 @@ fn rectangle(class: &str, left: usize, top: usize, width: f64, height: usize) ->
 fn text(class: &str, left: usize, baseline: usize, content: &str) -> String {
     let content = content.replace('&', "&amp;").replace('<', "&lt;");
     format!("<text class=\"{class}\" x=\"{left}\" y=\"{baseline}\">{content}</text>\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_row_of_the_chart_has_its_sides_and_a_label() {
-        for Group { side, rows, .. } in GROUPS {
-            for name in rows {
-                let row = crate::table::select(&[(*name).to_owned()]).unwrap().remove(0);
-                assert!(row.setup.sides.is_superset(&[side, Side::Kafka].into()), "{name}");
-                assert!(LOADS.iter().any(|(load, _)| *load == short_name(&row)), "{name}");
-            }
-        }
-    }
 }

@@ -1,37 +1,56 @@
-//! The sentences below a table that say where its figures come from: the commit, the machine, and any remark.
+//! Says once, for all stored results, where they come from: the machine, its kernel and storage, and any remark.
 //!
-//! Invariants: no sentence is repeated. If the rows differ in one of these three, its sentences name their rows.
+//! Invariants: no fact is repeated. If the rows differ in a fact, each of its rarer values names its sections or rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::{Line, markdown, section_of};
 use crate::stored::Origin;
 
-/// Describes the origins of a table's rows, which are given with their names. Each sentence gets a line.
+/// Describes the origins of rows, which are given with their full names.
 pub(super) fn describe(rows: &[(&str, &Origin)]) -> String {
-    [commit, machine, remark].map(|sentence| distinct_sentences(rows, sentence)).concat()
-}
-
-fn distinct_sentences(rows: &[(&str, &Origin)], sentence: fn(&Origin) -> String) -> String {
-    let mut names_by_sentence = BTreeMap::<String, Vec<&str>>::new();
-    for (name, origin) in rows {
-        names_by_sentence.entry(sentence(origin)).or_default().push(name);
+    let table = markdown([machine, kernel, storage, remark].into_iter().flat_map(|fact| lines_of(fact, rows)));
+    match BTreeSet::from_iter(rows.iter().map(|(_, origin)| &origin.commit)).len() {
+        0 | 1 => table,
+        commits => format!("{table}The results come from {commits} different commits.\n\n"),
     }
+}
+
+/// A line for each value of a fact. The value of the most rows comes last, and names none.
+fn lines_of(fact: fn(&Origin) -> String, rows: &[(&str, &Origin)]) -> Vec<Line> {
     // A row without Kafka has no remark.
-    names_by_sentence.remove("");
-    let line = |(sentence, names): (&String, &Vec<&str>)| match names_by_sentence.len() {
-        1 => format!("{sentence}\n"),
-        _ => format!("For `{}`: {sentence}\n", names.join("`, `")),
+    let values = rows.iter().map(|(name, origin)| (*name, fact(origin))).filter(|(_, value)| !value.is_empty());
+    let values = Vec::from_iter(values);
+    let mut names_by_value = BTreeMap::<&str, Vec<&str>>::new();
+    for (name, value) in &values {
+        let is_whole_section = values.iter().all(|other| section_of(other.0) != section_of(name) || other.1 == *value);
+        names_by_value.entry(value).or_default().push(if is_whole_section { section_of(name) } else { name });
+    }
+    let mut groups = Vec::from_iter(names_by_value);
+    groups.sort_by_key(|(_, names)| names.len());
+    let count = groups.len();
+    let line = |(index, (value, mut names)): (usize, (&str, Vec<&str>))| {
+        names.dedup();
+        let sections = match count - index {
+            1 if count == 1 => "all".to_owned(),
+            1 => "the others".to_owned(),
+            _ => format!("`{}`", names.join("`, `")),
+        };
+        vec![("setup", value.to_owned()), ("sections", sections)]
     };
-    names_by_sentence.iter().map(line).collect()
+    groups.into_iter().enumerate().map(line).collect()
 }
 
-fn commit(origin: &Origin) -> String {
-    format!("The figures come from commit {:.7}.", origin.commit)
+fn machine(Origin { cpu, cores, memory_gib, .. }: &Origin) -> String {
+    format!("{cores} cores ({cpu}) and {memory_gib} GiB of memory, shared by brokers and load")
 }
 
-fn machine(Origin { cpu, cores, memory_gib, kernel, storage, .. }: &Origin) -> String {
-    let linux = Vec::from_iter(kernel.split(['.', '-']).take(2)).join(".");
-    format!("Brokers and load share {cores} cores ({cpu}), {memory_gib} GiB of memory, Linux {linux}, and {storage}.")
+fn kernel(origin: &Origin) -> String {
+    format!("Linux {}", Vec::from_iter(origin.kernel.split(['.', '-']).take(2)).join("."))
+}
+
+fn storage(origin: &Origin) -> String {
+    origin.storage.clone()
 }
 
 fn remark(origin: &Origin) -> String {

@@ -32,12 +32,23 @@ fn one_round(sides: &[(Side, &[(Figure, f64)])]) -> Turns {
     Turns(sides.iter().map(|(side, figures)| (*side, vec![turn(figures)])).collect())
 }
 
+fn stored_row(row: &str, turns: Turns) -> StoredRow {
+    StoredRow { row: row.to_owned(), turns, origin: Origin::default() }
+}
+
+/// What `show` makes of the headline, if only `row` has a stored result.
+fn headline_of<T>(row: &str, turns: Turns, show: impl Fn(&Headline) -> T) -> T {
+    show(&Headline::of(&table::sections(), &[stored_row(row, turns)]))
+}
+
 /// The README's text and the chart, if only `row` has a stored result.
 fn readme_and_chart(row: &str, turns: Turns) -> (String, String) {
+    headline_of(row, turns, |headline| (chart::markdown(headline), chart::svg(headline)))
+}
+
+fn measurements_of(all: &[StoredRow]) -> String {
     let sections = table::sections();
-    let all = [StoredRow { row: row.to_owned(), turns, origin: Origin::default() }];
-    let chart = Chart::of(&sections, &all);
-    (chart.markdown(), chart.svg())
+    measurements(&sections, all, &Headline::of(&sections, all))
 }
 
 fn table_of(row: &str, turns: &Turns) -> String {
@@ -50,17 +61,44 @@ fn the_chart_is_among_the_files_that_must_be_current() {
 }
 
 #[test]
-fn the_readme_shows_the_shards_and_no_winner_of_a_fixed_rate() {
+fn a_page_needs_a_pair_of_markers_for_each_part() {
+    let page = |first: &str, second: &str| format!("a\n{BEGIN}{first}{END}b\n{BEGIN}{second}{END}c\n");
+    let parts = ["1\n", "2\n", "3\n"].map(str::to_owned);
+    let replaced = |count: usize| replace_generated_parts(&page("old\n", ""), &parts[..count]);
+    assert_eq!([1, 2, 3].map(replaced), [None, Some(page("1\n", "2\n")), None]);
+}
+
+#[test]
+fn the_headline_marks_losses_and_has_no_winner_of_a_fixed_rate() {
     let turns = one_round(&[
-        (Side::Chronik, &[(MB_PER_S, 4.0), (P99, 4.0), (CPU, 0.25)]),
-        (Side::Kafka, &[(MB_PER_S, 2.0), (P99, 2.0), (CPU, 0.5)]),
+        (Side::Chronik15, &[(MB_PER_S, 2.0), (P99, 4.0), (CPU, 0.25)]),
+        (Side::Kafka, &[(MB_PER_S, 4.0), (P99, 2.0), (CPU, 0.5)]),
     ]);
-    let (readme, svg) = readme_and_chart("librdkafka-15/keyed-librdkafka", turns);
+    let (table, svg) = headline_of("three-everyday/keyed", turns, |headline| (headline.table(), chart::svg(headline)));
     assert!(svg.contains("15 shards"), "{svg}");
-    assert!(readme.contains("In rate, Chronik is better under 0 and Kafka under 0."), "{readme}");
-    assert!(readme.contains("In p99 latency, Chronik is better under 0 and Kafka under 1."), "{readme}");
-    assert!(readme.contains("In CPU time, Chronik is better under 1 and Kafka under 0."), "{readme}");
     assert_eq!(["chronik better", "kafka better"].map(|class| svg.matches(class).count()), [1, 1]);
+    assert!(table.contains("| 2.00 / 4.00 | failed / failed | **4.00 / 2.00** | 0.25 / 0.50 |"), "{table}");
+    assert!(table.contains("`cargo xtask measure three-everyday`"), "{table}");
+}
+
+#[test]
+fn the_readmes_sentence_follows_the_stored_result_of_15_shards() {
+    let turns = one_round(&[
+        (Side::Chronik, &[(MB_PER_S, 900.0), (CPU, 1.0)]),
+        (Side::Chronik15, &[(MB_PER_S, 250.0), (CPU, 2.0)]),
+        (Side::Kafka, &[(MB_PER_S, 100.0), (CPU, 8.0)]),
+    ]);
+    let sentence = headline_of("three/bulk", turns.clone(), |headline| headline.sentence());
+    assert!(sentence.contains("2.5 times Kafka's rate") && sentence.contains("25 % of Kafka's CPU time"), "{sentence}");
+    assert_eq!(headline_of("fast/bulk", turns, |headline| headline.sentence()), "");
+}
+
+#[test]
+fn the_measurements_do_not_repeat_a_figure_of_the_headline() {
+    let text = |row: &str| measurements_of(&[stored_row(row, round_of_clusters())]);
+    let (in_headline, other) = (text("three/bulk"), text("three/wide"));
+    assert!(other.contains("| wide | 15 | 50.0 |"), "{other}");
+    assert!(in_headline.contains("| bulk | 15 | **0.50** |") && !in_headline.contains("50.0"), "{in_headline}");
 }
 
 /// A round of three brokers, in which 15 shards are half as fast as Kafka, and one shard twice as fast.
@@ -76,21 +114,26 @@ fn round_of_clusters() -> Turns {
 #[test]
 fn each_number_of_shards_has_a_line_beside_both_lengths_of_turn() {
     let text = table_of("three/wide", &round_of_clusters());
-    assert!(text.contains("| load | shards | rate over Kafka | rate over Kafka in long turns |"), "{text}");
-    assert!(text.contains("| wide | 1 | 2.00 | 1.60 |\n| wide | 15 | **0.50** | **0.40** |\n"), "{text}");
+    for table in [
+        "| rate over Kafka |\n|---|---|---|\n| wide | 1 | 2.00 |\n| wide | 15 | **0.50** |\n",
+        "| rate over Kafka in long turns |\n|---|---|---|\n| wide | 1 | 1.60 |\n| wide | 15 | **0.40** |\n",
+    ] {
+        assert!(text.contains(table), "{text}");
+    }
 }
 
 #[test]
 fn the_chart_leads_with_three_replicas_once_they_are_measured_beside_kafka() {
     let sections = table::sections();
-    let stored = |row: &str, turns| StoredRow { row: row.to_owned(), turns, origin: Origin::default() };
-    let svg =
-        |turns| Chart::of(&sections, &[stored("fast/bulk", round_of_clusters()), stored("three/bulk", turns)]).svg();
-    let titles = ["three replicas, 15 shards", "three replicas, 1 shard", "One broker, 1 shard"];
+    let svg = |turns| {
+        let all = [stored_row("fast/bulk", round_of_clusters()), stored_row("three/bulk", turns)];
+        chart::svg(&Headline::of(&sections, &all))
+    };
+    let titles = ["Three brokers, 15 shards", "Three brokers, 1 shard", "One broker, 1 shard"];
     let measured = svg(round_of_clusters());
     assert!(titles.map(|title| measured.find(title).unwrap()).is_sorted(), "{measured}");
     assert_eq!(["chronik better", "kafka better"].map(|class| measured.matches(class).count()), [2, 1]);
-    assert!(!svg(one_round(&[(Side::Chronik, &[(MB_PER_S, 200.0)])])).contains("three replicas"));
+    assert!(!svg(one_round(&[(Side::Chronik, &[(MB_PER_S, 200.0)])])).contains("Three brokers"));
 }
 
 #[test]
@@ -128,7 +171,7 @@ fn a_ratio_is_marked_if_the_batches_differ() {
     for row in ["fast/unbatched", "clients/lz4"] {
         let text = table_of(row, &with_batches(12.0, 1.0));
         assert!(text.contains("| 20.0 † |"), "{text}");
-        assert!(text.contains("12.0 records in a batch to Chronik, and 1.00 to Kafka."), "{text}");
+        assert!(text.contains("a batch had 12.0 records for Chronik, and 1.00 for Kafka."), "{text}");
         assert!(table_of(row, &with_batches(1.0, 12.0)).contains("| 20.0 † |"));
         assert!(!table_of(row, &with_batches(1.1, 1.0)).contains(['†', '‡']));
     }
@@ -148,26 +191,27 @@ fn a_ratio_is_marked_if_a_real_clients_batches_were_not_counted() {
 #[test]
 fn the_tail_row_stands_beside_the_floors_p99() {
     let turns = one_round(&[(Side::Chronik, &[(P99, 3.0)]), (Side::Floor, &[(P99, 2.0)])]);
-    let text = page(PERFORMANCE, &[StoredRow { row: "tail/paced".to_owned(), turns, origin: Origin::default() }]);
-    assert!(
-        text.contains("| load | p99, ms | the floor's p99, ms |\n|---|---|---|\n| paced | 3.00 | 2.00 |"),
-        "{text}"
-    );
-    assert!(text.contains("| paced | 1.50 |"), "{text}");
-    assert_eq!(text.matches("###").count(), 1, "sections without figures are left out: {text}");
+    let text = measurements_of(&[stored_row("tail/paced", turns)]);
+    assert!(text.contains("| load | p99, ms |\n|---|---|\n| paced | 3.00 |"), "{text}");
+    assert!(text.contains("| load | p99 over the floor |\n|---|---|\n| paced | 1.50 |"), "{text}");
+    assert_eq!(text.matches("`cargo xtask").count(), 1, "sections without figures are left out: {text}");
 }
 
 #[test]
-fn each_sentence_about_the_origin_stands_once() {
-    let origin = |commit: &str, note: &str| Origin { commit: commit.into(), note: note.into(), ..Origin::default() };
-    let origins = [origin("1111111", "Kafka was warm."), origin("1111111", ""), origin("2222222", "Kafka was warm.")];
-    let text = origins::describe(&[("a", &origins[0]), ("b", &origins[1]), ("c", &origins[2])]);
-    let lines = Vec::from_iter(text.lines());
-    assert_eq!(lines.len(), 4, "{text}");
-    assert_eq!(lines[0], "For `a`, `b`: The figures come from commit 1111111.");
-    assert_eq!(lines[1], "For `c`: The figures come from commit 2222222.");
-    assert!(lines[2].starts_with("Brokers and load share"), "{text}");
-    assert_eq!(lines[3], "Kafka was warm.");
+fn each_fact_about_the_origin_stands_once() {
+    let origin = |commit: &str, kernel: &str| Origin {
+        commit: commit.into(),
+        kernel: kernel.into(),
+        storage: "XFS".into(),
+        ..Origin::default()
+    };
+    let (old, new) = (origin("1", "6.18.44-x"), origin("2", "7.3.0"));
+    let rows =
+        [("a/1", &new), ("a/2", &new), ("b/1", &new), ("b/2", &old), ("c/1", &old), ("c/2", &old), ("d/1", &old)];
+    let text = origins::describe(&rows);
+    assert!(text.contains("| Linux 7.3 | `a`, `b/1` |\n| Linux 6.18 | the others |\n| XFS | all |\n\n"), "{text}");
+    assert!(text.contains("from 2 different commits"), "{text}");
+    assert!(!origins::describe(&rows[..3]).contains("commit"));
 }
 
 #[test]

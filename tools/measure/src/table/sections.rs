@@ -11,18 +11,21 @@ use crate::shapes::{EVERYDAY, FIREHOSES, Shape};
 use crate::turns::Side::{self, Baseline, Chronik, Chronik15, Floor, Kafka, KafkaFlush, KafkaLong};
 use crate::turns::{COMMIT_P50, CPU, CPU_EACH, Figure, KIB_EACH, MB_PER_S, P50, P99, PAUSE, RATE, Turns};
 
-pub(crate) const PERFORMANCE: &str = "docs/reference/performance.md";
-pub(crate) const MEASURING: &str = "docs/internals/measuring.md";
-
 const COMMITS: Figure = Figure::new(RATE.key, "commits/s");
 const P99_RATIO: Figure = Figure::new("p99_ratio", "producers' p99 over the usual one");
 /// Makes Chronik and Kafka use the same version of TLS and the same cipher.
 const ONE_CIPHER: &[&str] = &["ssl.enabled.protocols=TLSv1.3", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384"];
 
+// The headings that several sections share in the docs.
+const THREE_BROKERS: &str = "Three brokers, RAM disk";
+const ONE_BROKER: &str = "One broker, RAM disk";
+
 // The introductions of sections in the docs.
-const TAIL: &str = "This is the load `paced` again, in many short rounds and without Kafka. One stall of the machine \
-    decides the p99 of a turn,\nand the median of many rounds leaves such turns out. So this section's ratio is the more reliable one.";
-const TRANSACTIONS: &str = "On few cores, three Kafka brokers lack CPU time, which favours Chronik in these ratios.";
+const TLS: &str = "`bulk-consumed` runs with TLS for clients and replication. Kafka's controllers use plain text.";
+const TAIL: &str = "One stall of the machine decides the p99 of a turn. This section repeats `paced` in many short \
+    rounds, so its median is\nmore reliable.";
+const QUEUES: &str = "Java's consumers read records of 100 bytes, in fetches of at most 1 MiB. The topic has one \
+    partition and no compression,\nunless the row says otherwise. A disk on which acknowledgements wait for a flush is not measured.";
 const TIERING: &str = "MinIO shares the brokers' disk, which therefore takes each uploaded byte three times. The \
     store's threads share the\nshards' cores. A store on other machines is not measured.";
 const WITHOUT_IO_URING: &str = "One broker with 16 shards runs in the \
@@ -41,36 +44,38 @@ pub(crate) fn sections() -> Vec<Section> {
     let cluster = &Setup { nodes: 3, disk: Some(Disk::FastXfs), ..chronik_beside(&[Chronik15, Kafka]) };
     vec![
         // These rows come before the saturating ones, because they leave CPU time to the JIT compilers of a new Kafka.
-        section("three-everyday", "Three brokers under everyday workloads, fast device", Some(PERFORMANCE),
-            loads(&format!("{EVERYDAY},{FIREHOSES}"), cluster, 3)),
-        section("three", "Three brokers at their highest rate, fast device", Some(PERFORMANCE), vec![
+        section("three-everyday", "Three brokers under everyday workloads, RAM disk",
+            loads(&format!("{EVERYDAY},{FIREHOSES}"), cluster, 3)).under(THREE_BROKERS),
+        section("three", "Three brokers at their highest rate, RAM disk", vec![
             load("bulk", cluster).seconds(2),
             load("many-producers", cluster).seconds(2).beside(KafkaLong).beside(KafkaFlush),
             load("one-window", cluster).seconds(2),
             load("wide", cluster).seconds(2).beside(KafkaLong),
             load("consumed", cluster).seconds(2),
             load("one-record", cluster).seconds(2),
-        ]),
-        section("three-tls", "Three brokers with TLS for clients and replication, fast device", Some(PERFORMANCE),
-            loads("bulk-consumed", &Setup { protocol: Some("SSL"), settings: ONE_CIPHER, ..cluster.clone() }, 2)),
-        section("fast", "One broker with one shard, fast device", Some(PERFORMANCE),
-            loads("bulk,many-producers,one-window,wide,tiny,steady,unbatched,one-record,paced", &fast(&[Kafka, Floor]), 2)),
-        section("tail", "The p99 beside the floor's, fast device", Some(PERFORMANCE),
+        ]).under(THREE_BROKERS),
+        section("three-tls", "Three brokers with TLS for clients and replication, RAM disk",
+            loads("bulk-consumed", &Setup { protocol: Some("SSL"), settings: ONE_CIPHER, ..cluster.clone() }, 2))
+            .under(THREE_BROKERS).introduction(TLS),
+        section("fast", "One broker with one shard, RAM disk",
+            loads("bulk,many-producers,one-window,wide,tiny,steady,unbatched,one-record,paced", &fast(&[Kafka, Floor]), 2))
+            .under(ONE_BROKER),
+        section("tail", "The p99 beside the floor's, RAM disk",
             vec![load("paced", &fast(&[Floor])).seconds(1).rounds(11).goal(P99, Some(Floor), 2.0)]).introduction(TAIL),
-        section("slow", "One broker with one shard, slow disk", Some(PERFORMANCE),
+        section("slow", "One broker with one shard, virtual disk",
             loads("bulk,many-producers,unbatched,one-record", &slow, 2)),
-        section("everyday", "Everyday workloads on one shard, fast device", Some(PERFORMANCE),
-            loads(EVERYDAY, &fast(&[Kafka]), 5)),
-        section("everyday-15", "Everyday workloads on 15 shards, fast device", Some(PERFORMANCE),
-            loads(EVERYDAY, &Setup { shards: 15, ..fast(&[Kafka]) }, 5)),
-        section("librdkafka-15", "Producers and consumers of librdkafka on 15 shards, fast device", Some(PERFORMANCE),
-            loads("keyed-librdkafka,fan-out-librdkafka", &Setup { shards: 15, ..fast(&[Kafka]) }, 5)),
-        section("failover", "Failover with three brokers", Some(PERFORMANCE), vec![
+        section("everyday", "Everyday workloads on one shard, RAM disk",
+            loads(EVERYDAY, &fast(&[Kafka]), 5)).under(ONE_BROKER),
+        section("everyday-15", "Everyday workloads on 15 shards, RAM disk",
+            loads(EVERYDAY, &Setup { shards: 15, ..fast(&[Kafka]) }, 5)).under(ONE_BROKER),
+        section("librdkafka-15", "Producers and consumers of librdkafka on 15 shards, RAM disk",
+            loads("keyed-librdkafka,fan-out-librdkafka", &Setup { shards: 15, ..fast(&[Kafka]) }, 5)).under(ONE_BROKER),
+        section("failover", "Failover with three brokers", vec![
             row("kill", "the leader is killed under load", three, failover::kill, &[PAUSE]).rounds(10),
             row("stop", "the leader is stopped (SIGTERM) under load", three, |rig| failover::stop(rig, 100), &[PAUSE]).rounds(7),
             row("quick-retry", "the same, and the client retries after 10 ms", three, |rig| failover::stop(rig, 10), &[PAUSE]).rounds(7),
         ]),
-        section("queues", "Share groups", Some(PERFORMANCE), vec![
+        section("queues", "Share groups", vec![
             row("rate", "4 consumers that only acknowledge", &fast(&[Kafka]), queues::rate, &[RATE, CPU_EACH]),
             row("work", "16 consumers that need 5 ms for a record, so at most 3,200 records/s", &fast(&[Kafka]),
                 queues::work, &[RATE, CPU_EACH]),
@@ -80,8 +85,8 @@ pub(crate) fn sections() -> Vec<Section> {
             row("spread", "4 consumers that only acknowledge, on 24 partitions", &fast(&[Kafka]), |rig| queues::spread(rig, 0), &[RATE, CPU_EACH]),
             row("failing", "the same, and 1 % of the jobs fail in every delivery", &fast(&[Kafka]), |rig| queues::spread(rig, 1), &[RATE, CPU_EACH]),
             row("failover", "the leader among three brokers is killed", three_fast, queues::failover, &[PAUSE]),
-        ]),
-        section("clients", "Backlogs, compression and groups", Some(MEASURING), vec![
+        ]).introduction(QUEUES),
+        section("clients", "Backlogs, compression and groups", vec![
             row("backlog", "librdkafka reads a backlog of 1 GB", kafka, whole_runs::consume, &[MB_PER_S, CPU]).real_producer(),
             row("behind", "the latency of 1,000 records/s, and the rate of a consumer that reads 2.5 GB again and again", kafka,
                 whole_runs::behind, &[P50, P99, MB_PER_S]).seconds(5).real_producer(),
@@ -91,7 +96,7 @@ pub(crate) fn sections() -> Vec<Section> {
             row("commit", "128 groups commit offsets to a broker on one core", &Setup { is_on_one_core: true, ..chronik_beside(&[Kafka]) },
                 whole_runs::commit, &[COMMITS, CPU_EACH]).seconds(4),
         ]),
-        section("transactions", "Transactions and fetch sessions on three brokers", Some(MEASURING), vec![
+        section("transactions", "Transactions and fetch sessions on three brokers", vec![
             row("java", "32 Java producers, with 10 records in a transaction", transactional,
                 |rig| transactions::with_java(rig, 32), &[COMMITS]).real_producer(),
             row("one-java", "one such producer", transactional, |rig| transactions::with_java(rig, 1), &[COMMIT_P50]).real_producer(),
@@ -100,8 +105,8 @@ pub(crate) fn sections() -> Vec<Section> {
             // This row comes last, because its topic of 5,000 partitions would slow Kafka down in all later rows.
             row("sessions", "a consumer of 5,000 partitions gets 100 records/s from one of them", transactional,
                 transactions::sessions, &[CPU_EACH]).real_producer(),
-        ]).introduction(TRANSACTIONS),
-        section("security", "Security", Some(MEASURING), vec![
+        ]),
+        section("security", "Security", vec![
             row("tls-write", "librdkafka writes large batches over TLS", tls, whole_runs::produce, &[CPU]).real_producer(),
             row("tls-read", "librdkafka reads them", tls, whole_runs::consume, &[CPU]).real_producer(),
             row("acls", "single records with 10,000 ACLs; the baseline has no authorizer",
@@ -111,7 +116,7 @@ pub(crate) fn sections() -> Vec<Section> {
             row("logins", "a producer beside 200 such logins a second; the baseline has none",
                 &secure(connections::PROTOCOL, &[], &[Baseline]), connections::logins, &[P50, P99]),
         ]),
-        section("replicas", "Compaction and replicas", Some(MEASURING), vec![
+        section("replicas", "Compaction and replicas", vec![
             long_test("compaction", "10 GB of updates to 1,000 keys are compacted", long_tests::compaction, &[P99_RATIO])
                 .goal(P99_RATIO, None, 1.2),
             long_test("copy", "a replica of 5 GB is copied", long_tests::copy, &[Figure::new("rate_ratio", "rate over the disk's"), P99_RATIO]),
@@ -127,7 +132,7 @@ pub(crate) fn sections() -> Vec<Section> {
                 Figure::new("after_the_ack.safe.ratio", "the same for a `safe` fetch that begins after the acknowledgement"),
             ]),
         ]),
-        section("take-over", "Taking over from Kafka", Some(MEASURING), vec![
+        section("take-over", "Taking over from Kafka", vec![
             Row { needs_command: true, ..long_test("copier", "1 GB in 8 partitions is copied, and 1,000 partitions are promoted", long_tests::take_over, &[
                 Figure::new("copy.copier_mb_per_s.median", "MB/s"),
                 Figure::new("copy.rate_ratio.median", "rate over a warm MirrorMaker's"),
@@ -137,7 +142,7 @@ pub(crate) fn sections() -> Vec<Section> {
                 Figure::new("promotion.promote_waiting_all_s.median", "producers' longest pause at the promotion, s"),
             ]) },
         ]),
-        section("tiering", "Tiering", Some(MEASURING), vec![
+        section("tiering", "Tiering", vec![
             long_test("frozen-store", "10 MB/s while the store is frozen", long_tests::tiering_with_minio, &[P99_RATIO]),
             long_test("uploads", "half of the highest rate during uploads", long_tests::tiering_with_minio, &[P99_RATIO]),
             long_test("discarded-uploads", "the same with a store that discards the records", long_tests::tiering_with_mock, &[P99_RATIO]),
@@ -149,12 +154,12 @@ pub(crate) fn sections() -> Vec<Section> {
             long_test("long-history", "a partition with 400,000 uploads is restored", long_tests::tiering_with_mock,
                 &[Figure::new("restore_requests.0", "requests to the store"), Figure::new("restore_requests.1", "the same with 100 uploads")]),
         ]).introduction(TIERING),
-        section("without-io-uring", "Without io_uring", Some(MEASURING),
+        section("without-io-uring", "Without io_uring",
             loads("bulk,many-producers", &Setup { shards: 16, is_without_io_uring: true, ..fast(&[Baseline]) }, 3))
             .introduction(WITHOUT_IO_URING),
-        section("more", "Further loads, which are not stored", None,
+        unpublished("more", "Further loads, which are not stored",
             loads("wide-steady,compressed,librdkafka,retention,fixed-rate,large-batches,hot-partitions,tail-100,tail-quiet", &fast(&[Kafka, Floor]), 2)),
-        section("scale", "Costs at scale, which are not stored", None, vec![
+        unpublished("scale", "Costs at scale, which are not stored", vec![
             with_own_brokers("many-shards", "1 to 64 shards: system calls, messages and flushes of a request; needs perf", scale::many_shards),
             with_own_brokers("many-connections", "8,000 connections that each send a record a second", scale::many_connections),
             with_own_brokers("many-groups", "10,000 groups: their memory, and their pause when the coordinator is killed", scale::many_groups),
@@ -176,9 +181,14 @@ fn chronik_beside(others: &[Side]) -> Setup {
     Setup { sides: others.iter().copied().chain([Chronik]).collect(), nodes: 1, shards: 1, ..Setup::default() }
 }
 
-fn section(name: &'static str, title: &'static str, page: Option<&'static str>, rows: Vec<Row>) -> Section {
-    let placed = |row: Row| Row { name: format!("{name}/{}", row.name), is_published: page.is_some(), ..row };
-    Section { name, title, introduction: "", page, rows: rows.into_iter().map(placed).collect() }
+fn section(name: &'static str, title: &'static str, rows: Vec<Row>) -> Section {
+    unpublished(name, title, rows.into_iter().map(|row| Row { is_published: true, ..row }).collect())
+}
+
+/// A section whose results are printed and not stored.
+fn unpublished(name: &'static str, title: &'static str, rows: Vec<Row>) -> Section {
+    let placed = |row: Row| Row { name: format!("{name}/{}", row.name), ..row };
+    Section { name, title, heading: title, introduction: "", rows: rows.into_iter().map(placed).collect() }
 }
 
 /// A row for each of the named loads in `names`, which are separated by commas.
@@ -206,6 +216,10 @@ fn with_own_brokers(name: &str, about: &'static str, measure: fn() -> Result<ser
 }
 
 impl Section {
+    fn under(self, heading: &'static str) -> Self {
+        Self { heading, ..self }
+    }
+
     fn introduction(self, introduction: &'static str) -> Self {
         Self { introduction, ..self }
     }
