@@ -1,10 +1,10 @@
-//! Damaged files never cause a panic. The seed is fixed; `PROPTEST_CASES` makes a run longer.
+//! Damaged files never cause a panic. `PROPTEST_CASES` makes a run longer.
 
 use auth::settings::Secret;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use proptest::test_runner::{Config, RngSeed, TestRunner};
+use proptest::test_runner::{Config, TestRunner};
 use webpki::KeyUsage;
 
 use super::{Files, now_ms};
@@ -34,7 +34,7 @@ pub(super) fn mutate(sample: &[u8], key_password: &str) {
     };
     assert!(read(sample).is_some(), "the sample itself can be read");
     let byte = prop_oneof![any::<u8>(), Just(0), Just(0xff), Just(0x80), Just(b'-')];
-    let config = Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() };
+    let config = Config { failure_persistence: None, ..Config::default() };
     let outcome = TestRunner::new(config).run(&vec((0..8, any::<Index>(), byte), 1..4), |edits| {
         let mut bytes = sample.to_vec();
         for (kind, index, byte) in edits {

@@ -6,7 +6,6 @@
 use auth::credential::ScramHash::{Sha256, Sha512};
 use proptest::prelude::*;
 use proptest::sample::Index;
-use proptest::test_runner::RngSeed;
 use records::batch::{BatchBuilder, NewRecord, stated_bytes};
 
 use super::*;
@@ -180,7 +179,7 @@ fn the_plan_reverts_no_password_and_trusts_kafka_over_the_files() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn a_changed_file_gives_no_panic_and_no_other_credentials(
