@@ -5,13 +5,15 @@
 //!
 //! *Invariants*: no error quotes the file, because any line may hold a password.
 
+use crate::encoding::decode;
+
 /// The names, or their beginnings, that only librdkafka has.
 const LITERAL: [&str; 6] =
     ["sasl.username", "sasl.password", "ssl.ca.location", "ssl.certificate.location", "ssl.key.location", "enable."];
 
 /// The names and values, in the order of the file.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
-    let text = decode(bytes).replace("\r\n", "\n").replace('\r', "\n");
+    let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = text.lines().map(str::trim_start).zip(1..);
     let mut pairs = Vec::new();
     while let Some((line, number)) = lines.next() {
@@ -41,20 +43,6 @@ pub(crate) fn line(name: &str, value: &str) -> String {
 
 fn is_literal(name: &str) -> bool {
     LITERAL.iter().any(|literal| name.starts_with(literal))
-}
-
-/// UTF-16 after its byte order mark, else UTF-8, else Latin-1, which is what Java reads.
-fn decode(bytes: &[u8]) -> String {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            str::from_utf8(rest).map_or_else(|_| rest.iter().copied().map(char::from).collect(), str::to_owned)
-        }
-    }
 }
 
 fn unescape(text: &str) -> Option<String> {
@@ -106,5 +94,6 @@ mod tests {
         for bytes in [&utf16(u16::to_le_bytes)[..], &utf16(u16::to_be_bytes), "\u{feff}a=ä".as_bytes(), b"a=\xe4"] {
             assert_eq!(values(bytes), ["a|ä"]);
         }
+        assert_eq!(values("\u{200b}a\u{a0}=\u{a0}1".as_bytes()), ["a|1"], "as pasted from a web page");
     }
 }
