@@ -1,40 +1,31 @@
 //! The last five minutes of this broker's throughput and latency, for the status page.
 //!
 //! *Which core*: the admin thread. *Not here*: the longer past of the whole cluster (`timeline`).
+//! *Why* not taken from the intervals of `load::window`: those wait for every shard, and the history must go on while a
+//! shard is blocked.
 
 use std::collections::VecDeque;
-use std::ops::{AddAssign, Sub};
+use std::ops::AddAssign;
 use std::time::{Duration, Instant};
 
-use metrics::instrument::LatencyMs;
-use metrics::{Metrics, ShardMetrics};
+use extensions::load::{self, Shard, StageLatencies};
+use metrics::Metrics;
 use serde::{Deserialize, Serialize};
+
+use crate::load::counters::read_shard;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 150;
 /// Below this rate of batches, a drive mostly writes other things.
 const AMPLIFICATION_BYTES_PER_SECOND_MIN: f64 = 100e3;
 
-/// A number of durations, and their sum in ns.
+/// A number of durations, and their sum in ns, as brokers send them to each other.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Times(u64, u64);
 
 impl Times {
-    fn of(histogram: &LatencyMs) -> Times {
-        let (count, sum) = histogram.count_and_sum();
-        Times(count, sum)
-    }
-
     pub(super) fn mean_ms(self) -> Option<f64> {
         (self.0 > 0).then(|| self.1 as f64 / self.0 as f64 / 1e6)
-    }
-}
-
-impl Sub for Times {
-    type Output = Times;
-
-    fn sub(self, earlier: Times) -> Times {
-        Times(self.0.wrapping_sub(earlier.0), self.1.wrapping_sub(earlier.1))
     }
 }
 
@@ -66,37 +57,25 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// Everything since the start.
-    fn totals(shard: &ShardMetrics) -> Sample {
+    /// What a shard has done in the `time` between two readings of its counters.
+    fn between(first: &Shard, last: &Shard, time: Duration) -> Sample {
+        let rate = |count: fn(&Shard) -> u64| count(last).saturating_sub(count(first)) as f64 / time.as_secs_f64();
+        let times = |stage: fn(&StageLatencies) -> &load::Times| {
+            let added = stage(&last.stages).since(stage(&first.stages));
+            Times(added.count, added.sum_ns)
+        };
         Sample {
-            produced: shard.produce_bytes.get() as f64,
-            consumed: shard.fetch_bytes.get() as f64,
-            records: shard.produce_records.get() as f64,
-            stored: (shard.produce_bytes.get() + shard.replicated_in.get()) as f64,
+            produced: rate(|it| it.produced_bytes).round(),
+            consumed: rate(|it| it.fetched_bytes).round(),
+            records: rate(|it| it.produced_records),
+            stored: rate(|it| it.produced_bytes + it.replicated_in_bytes).round(),
             written: 0.0,
-            busy: shard.cpu.working_time().as_secs_f64(),
+            busy: (rate(|it| it.working_ns) / 1e9).min(1.0),
             refused: 0,
-            queue: Times::of(&shard.stage_queue),
-            append: Times::of(&shard.stage_append),
-            acks: Times::of(&shard.stage_acks),
-            flush: Times::of(&shard.flush_turn),
-        }
-    }
-
-    fn since(&self, earlier: &Sample, time: Duration) -> Sample {
-        let rate = |total: f64, earlier: f64| (total - earlier).max(0.0) / time.as_secs_f64();
-        Sample {
-            produced: rate(self.produced, earlier.produced).round(),
-            consumed: rate(self.consumed, earlier.consumed).round(),
-            records: rate(self.records, earlier.records),
-            stored: rate(self.stored, earlier.stored).round(),
-            written: 0.0,
-            busy: rate(self.busy, earlier.busy),
-            refused: 0,
-            queue: self.queue - earlier.queue,
-            append: self.append - earlier.append,
-            acks: self.acks - earlier.acks,
-            flush: self.flush - earlier.flush,
+            queue: times(|it| &it.queue_wait),
+            append: times(|it| &it.append),
+            acks: times(|it| &it.acks_wait),
+            flush: times(|it| &it.flush),
         }
     }
 
@@ -136,7 +115,7 @@ impl Sample {
 pub(super) struct History {
     taken: Instant,
     /// Of each shard, at that time.
-    totals: Vec<Sample>,
+    counters: Vec<Shard>,
     refused: u64,
     written_bytes: u64,
     /// The last interval of each shard.
@@ -147,22 +126,22 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn new(shards: usize, now: Instant) -> History {
-        let empty = vec![Sample::default(); shards];
         History {
             taken: now,
-            totals: empty.clone(),
+            counters: vec![Shard::default(); shards],
             refused: 0,
             written_bytes: 0,
-            shards: empty,
+            shards: vec![Sample::default(); shards],
             samples: VecDeque::new(),
         }
     }
 
     pub(super) fn sample(&mut self, metrics: &Metrics, now: Instant) -> Sample {
         let time = now - std::mem::replace(&mut self.taken, now);
-        for ((shard, before), last) in metrics.shards.iter().zip(&mut self.totals).zip(&mut self.shards) {
-            let totals = Sample::totals(shard);
-            *last = totals.since(&std::mem::replace(before, totals), time);
+        for ((shard, before), last) in metrics.shards.iter().zip(&mut self.counters).zip(&mut self.shards) {
+            let counters = read_shard(shard);
+            *last = Sample::between(before, &counters, time);
+            *before = counters;
         }
         let refused = metrics.process.connections_refused.get() + metrics.process.accept_errors.get();
         let refused = refused - std::mem::replace(&mut self.refused, refused);

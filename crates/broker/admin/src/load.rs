@@ -7,7 +7,7 @@
 //!
 //! *Which core*: the admin thread. *Invariants*: a question waits for no shard, and changes no figure.
 
-mod counters;
+pub(crate) mod counters;
 mod pauses;
 pub(crate) mod saturation;
 pub(crate) mod window;

@@ -58,7 +58,7 @@ pub(super) fn read_all(shared: &Shared, process_id: &str, pauses: Option<Times>)
     }
 }
 
-pub(super) fn read_shard(shard: &ShardMetrics) -> Shard {
+pub(crate) fn read_shard(shard: &ShardMetrics) -> Shard {
     Shard {
         working_ns: as_ns(shard.cpu.working_time()) + shard.recompressing_ns.get(),
         cpu_ns: as_ns(shard.cpu.read()),
