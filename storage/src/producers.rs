@@ -146,6 +146,7 @@ impl Producer {
             _ => {}
         }
         self.batches.push(batch);
+        debug_assert!(self.batches.len() <= BATCHES_REMEMBERED, "a producer's memory is bounded");
     }
 
     /// Forgets batches that end at or beyond `end_offset`.
@@ -211,7 +212,19 @@ impl Known {
         };
         self.producers.remove_if(|id, producer| should_forget(id, producer) && producer.open_since().is_none(), note);
         self.bytes -= forgotten.bytes;
+        self.assert_totals();
         forgotten
+    }
+
+    /// Visits every producer, so only a change that does the same calls it.
+    fn assert_totals(&self) {
+        let producers = || self.producers.iter().map(|(_, producer)| producer);
+        debug_assert_eq!(self.bytes, producers().map(Producer::bytes).sum::<usize>(), "the memory of the producers");
+        debug_assert_eq!(
+            self.transactions.as_ref().map_or(0, |transactions| transactions.open.len()),
+            producers().filter_map(Producer::open_since).count(),
+            "the index has the open transactions of the producers"
+        );
     }
 }
 

@@ -54,7 +54,7 @@ fn a_consumer_between_its_polls_costs_only_a_few_reads() {
         let mut producer = Producer::open(cluster, 1, 1).await;
         for has_session in [true, false] {
             let mut consumer = Consumer::open(cluster, &producer, FetchSettings { has_session, batches_min: 1 }).await;
-            // The credit for pushed records grows from poll to poll.
+            // The credit for deliveries grows from poll to poll.
             for _ in 0..4 {
                 let before = cluster.sum(|shard| shard.fetch_partitions.get());
                 for _ in 0..FLUSHES_PER_POLL {

@@ -123,7 +123,8 @@ impl Known {
         let is_replicated = marker_offset < self.high_watermark;
         let transactions = self.transactions_from(marker_offset);
         let first_offset = before.open_since?;
-        transactions.open.remove(&first_offset);
+        let owner = transactions.open.remove(&first_offset);
+        debug_assert_eq!(owner, Some(producer_id.0), "the transaction that begins at offset {first_offset}");
         let stable_offset = transactions.open.keys().next().copied().unwrap_or(header.end_offset());
         if first_offset < stable_offset && !is_replicated {
             transactions.ended.push_back(Ended { first_offset, marker_offset });

@@ -75,7 +75,7 @@ pub struct ShardMemory {
     pub huge_pages: usize,
     pub producers: usize,
     pub fetch_sessions: usize,
-    /// The budget for new records that shards push to consumers' connections, and for the fetch sessions that no client
+    /// The budget for new records that shards deliver to consumers' connections, and for the fetch sessions that no client
     /// has asked for.
     pub fetch_feeds: usize,
     pub produce_request_max: usize,

@@ -22,37 +22,32 @@ use crate::message::{Fetched, Subscriber, SubscriptionId};
 use crate::queue;
 pub use crate::queue::Arrival;
 
-/// The most memory that one consumer's connection may reserve for records that shards push to it. Pushing more would
-/// gain little: for larger responses, asking the shards is cheap compared with handling the bytes.
-pub const PUSH_CREDIT_BYTES_MAX: usize = 1 << 20;
-/// The bytes that each push of one partition's records takes from the consumer's reserved memory, on top of the records
-/// themselves.
-const PUSH_OVERHEAD_BYTES: usize = 512;
+/// The largest credit of a feed. More would gain little: for larger responses, asking the shards is cheap compared with
+/// handling the bytes.
+pub const CREDIT_BYTES_MAX: usize = 1 << 20;
+/// The credit that each delivery takes on top of its records.
+const DELIVERY_OVERHEAD_BYTES: usize = 512;
 /// The most deliveries of one subscription between two fetches. A consumer that fetches again at once gets all its
 /// records without asking. For one that pauses, it is cheaper to ask once than to get a delivery after each flush.
 const DELIVERIES_AHEAD_MAX: u8 = 8;
 
-/// What a shard pushes to a consumer's connection: new records of subscribed partitions, and subscriptions that have
-/// ended.
+/// What a shard tells a consumer's connection: deliveries of new records, and subscriptions that have ended.
 #[derive(Default)]
-pub struct PushReport {
+pub struct Report {
     /// The new records of each subscribed partition. They begin where the previous records of that subscription ended,
     /// and reach the end of the log.
     pub deliveries: Vec<(SubscriptionId, Fetched)>,
-    /// The partitions for which the shard has stopped pushing records. This takes effect after `deliveries`. The fetch
-    /// must read these partitions to get further records, or an error.
+    /// They end after `deliveries`. The fetch must read these partitions to get further records, or an error.
     pub ended_subscriptions: Vec<SubscriptionId>,
     used_credit_bytes: usize,
 }
 
-/// What a shard sends to a consumer's connection: a [`PushReport`] with new records, or the announcement that one will
-/// follow.
 enum FeedMessage {
     Announcement(ShardId),
-    Report(ShardId, PushReport),
+    Report(ShardId, Report),
 }
 
-/// The sending end of the queue through which all shards push new records to one consumer's connection.
+/// The sending end of the queue through which all shards deliver new records to one consumer's connection.
 pub struct FeedSender {
     pub subscriber: Subscriber,
     messages: queue::Sender<FeedMessage>,
@@ -76,7 +71,7 @@ impl FeedSender {
         self.is_closed.load(Relaxed)
     }
 
-    /// Announces that `shard` is about to push a [`PushReport`]. The consumer's fetch waits for an announced report, so
+    /// Announces that `shard` is about to send a [`Report`]. The consumer's fetch waits for an announced report, so
     /// the shard must send it without waiting for anything.
     pub fn announce_report(&self, shard: ShardId) {
         self.messages.send(FeedMessage::Announcement(shard), 0);
@@ -94,20 +89,18 @@ impl FeedSender {
         ahead.count <= DELIVERIES_AHEAD_MAX
     }
 
-    /// Whether the memory that the consumer has reserved for pushed records (its credit) probably has room for `bytes`
-    /// of records. If not, this sets a flag that makes the connection reserve more.
+    /// Whether the credit probably has room for `bytes` of records. If not, the connection is asked to reserve more.
     pub fn has_credit_for(&self, bytes: usize) -> bool {
-        let has_room = bytes + PUSH_OVERHEAD_BYTES <= self.free_credit_bytes.load(Relaxed);
-        if !has_room && bytes < PUSH_CREDIT_BYTES_MAX {
+        let has_room = bytes + DELIVERY_OVERHEAD_BYTES <= self.free_credit_bytes.load(Relaxed);
+        if !has_room && bytes < CREDIT_BYTES_MAX {
             self.has_credit_run_low.store(true, Relaxed);
         }
         has_room
     }
 
-    /// Adds one partition's new records to `report`, and charges them to the memory that the consumer has reserved for
-    /// pushed records. Returns false, and adds nothing, if that memory has no room.
-    pub fn try_add_delivery(&self, report: &mut PushReport, id: SubscriptionId, fetched: Fetched) -> bool {
-        let bytes = fetched.held_bytes() + PUSH_OVERHEAD_BYTES;
+    /// Adds a delivery to `report`, and pays for it with credit. Returns false, and adds nothing, if too little is left.
+    pub fn try_add_delivery(&self, report: &mut Report, id: SubscriptionId, fetched: Fetched) -> bool {
+        let bytes = fetched.held_bytes() + DELIVERY_OVERHEAD_BYTES;
         let is_paid = self.has_credit_for(fetched.held_bytes())
             && self.free_credit_bytes.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok();
         if is_paid {
@@ -119,24 +112,23 @@ impl FeedSender {
         is_paid
     }
 
-    pub fn send(&self, shard: ShardId, report: PushReport) {
+    pub fn send(&self, shard: ShardId, report: Report) {
         let runs_low = self.free_credit_bytes.load(Relaxed) < self.credit_bytes.load(Relaxed) / 2;
         if runs_low {
             self.has_credit_run_low.store(true, Relaxed);
         }
         let bytes: usize = report.deliveries.iter().map(|(_, fetched)| fetched.bytes()).sum();
-        let weight =
-            if runs_low || !report.ended_subscriptions.is_empty() { PUSH_CREDIT_BYTES_MAX } else { bytes.max(1) };
+        let weight = if runs_low || !report.ended_subscriptions.is_empty() { CREDIT_BYTES_MAX } else { bytes.max(1) };
         self.messages.send(FeedMessage::Report(shard, report), weight);
     }
 }
 
-/// The receiving end of a feed, through which shards push new records to a consumer's connection. It begins without
+/// The receiving end of a feed, through which shards deliver new records to a consumer's connection. It begins without
 /// credit, so nothing can be delivered until [`Feed::resize_credit`].
 pub struct Feed {
     sender: Arc<FeedSender>,
     messages: queue::Receiver<FeedMessage>,
-    /// The shards that have announced a [`PushReport`] which has not arrived yet.
+    /// The shards that have announced a [`Report`] which has not arrived yet.
     shards_yet_to_report: SmallVec<[ShardId; 4]>,
 }
 
@@ -159,7 +151,7 @@ impl Feed {
         &self.sender
     }
 
-    /// Marks the feed as closed, so that no shard begins to push the records of another partition through it.
+    /// Marks the feed as closed, so that no shard begins another subscription for it.
     pub fn close(&self) {
         self.sender.is_closed.store(true, Relaxed);
     }
@@ -175,12 +167,12 @@ impl Feed {
         self.sender.credit_bytes.load(Relaxed)
     }
 
-    /// Whether the memory for pushed records has run low since the last call.
+    /// Whether the credit has run low since the last call.
     pub fn take_credit_ran_low(&self) -> bool {
         self.sender.has_credit_run_low.swap(false, Relaxed)
     }
 
-    /// Sets the memory that pushed records may take to `bytes`. Does nothing if the queued records already take more.
+    /// Sets the credit to `bytes`. Does nothing if the queued records already take more.
     /// The caller must have reserved the memory.
     pub fn resize_credit(&self, bytes: usize) {
         let resized = |free: usize| (free + bytes).checked_sub(self.credit_bytes());
@@ -189,19 +181,18 @@ impl Feed {
         }
     }
 
-    /// Waits until shards may have pushed `bytes` of records, a shard has stopped pushing a partition's records, or
-    /// half of the memory for pushed records is used.
+    /// Waits until `bytes` of records may have been delivered, a subscription has ended, or half of the credit is used.
     pub fn until_bytes_arrive(&self, bytes: usize) -> Arrival {
         // Wait for at least the size of a batch header, so that reports without records rarely end the wait. Each of
         // those counts as one byte.
-        self.messages.until_queued_weight(bytes.clamp(HEADER_BYTES, PUSH_CREDIT_BYTES_MAX))
+        self.messages.until_queued_weight(bytes.clamp(HEADER_BYTES, CREDIT_BYTES_MAX))
     }
 
-    /// Takes the reports that shards have pushed, after waiting for those that are only announced, and joins them into
-    /// one. Calls `on_report` with the shard of each. The records no longer count against the feed's reserved memory,
-    /// so the caller must account for them from now on.
-    pub async fn take_reports(&mut self, on_report: impl Fn(ShardId)) -> PushReport {
-        let mut all = PushReport::default();
+    /// Takes the reports that have arrived, after waiting for those that are only announced, and joins them into
+    /// one. Calls `on_report` with the shard of each. The records no longer count against the credit, so the caller
+    /// must account for them from now on.
+    pub async fn take_reports(&mut self, on_report: impl Fn(ShardId)) -> Report {
+        let mut all = Report::default();
         self.take_arrived(&mut all, &on_report);
         let mut awaited = self.shards_yet_to_report.clone();
         while !awaited.is_empty() {
@@ -211,15 +202,20 @@ impl Feed {
                 on_report(shard);
             });
         }
-        self.sender.free_credit_bytes.fetch_add(all.used_credit_bytes, Relaxed);
+        let free_bytes = self.sender.free_credit_bytes.fetch_add(all.used_credit_bytes, Relaxed);
+        debug_assert!(free_bytes + all.used_credit_bytes <= self.credit_bytes(), "more credit returns than was used");
         all
     }
 
-    fn take_arrived(&mut self, all: &mut PushReport, mut on_report: impl FnMut(ShardId)) {
+    fn take_arrived(&mut self, all: &mut Report, mut on_report: impl FnMut(ShardId)) {
         while let Some(message) = self.messages.take() {
             match message {
-                FeedMessage::Announcement(shard) => self.shards_yet_to_report.push(shard),
+                FeedMessage::Announcement(shard) => {
+                    debug_assert!(!self.shards_yet_to_report.contains(&shard), "{shard:?} owes two reports");
+                    self.shards_yet_to_report.push(shard);
+                }
                 FeedMessage::Report(shard, report) => {
+                    debug_assert!(self.shards_yet_to_report.contains(&shard), "{shard:?} has announced no report");
                     self.shards_yet_to_report.retain(|other| *other != shard);
                     all.deliveries.extend(report.deliveries);
                     all.ended_subscriptions.extend(report.ended_subscriptions);
@@ -243,9 +239,10 @@ mod tests {
     const ID: SubscriptionId = SubscriptionId { slot: Slot(0), read_number: 1 };
 
     fn delivers(sender: &FeedSender, bytes: usize) -> bool {
-        let mut report = PushReport::default();
+        let mut report = Report::default();
         let is_paid =
             sender.try_add_delivery(&mut report, ID, Fetched { records: vec![0; bytes].into(), ..Fetched::unknown(0) });
+        sender.announce_report(ShardId(1));
         sender.send(ShardId(1), report);
         is_paid
     }
@@ -295,7 +292,7 @@ mod tests {
         sender.announce_report(ShardId(1));
         let mut taken = pin!(feed.take_reports(|_| {}));
         assert!(taken.as_mut().now_or_never().is_none());
-        sender.send(ShardId(1), PushReport { ended_subscriptions: vec![ID], ..PushReport::default() });
+        sender.send(ShardId(1), Report { ended_subscriptions: vec![ID], ..Report::default() });
         sender.announce_report(ShardId(1));
         assert_eq!(taken.now_or_never().unwrap().ended_subscriptions, [ID]);
     }

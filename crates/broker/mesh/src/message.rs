@@ -115,7 +115,7 @@ calls! {
         Fetch(ShardFetch) -> Vec<FetchOutcome>,
         /// Reply when the replicas have everything that was acknowledged before the call. False: that is not proven.
         ConfirmReads(ConfirmReads) -> Vec<bool>,
-        /// Stop pushing the new records of partitions to a fetch session.
+        /// Stop delivering the new records of partitions to a fetch session.
         Unsubscribe(Unsubscribe) -> (),
         /// Apply a share session's acknowledgements, and reply when they are stored. One outcome for each part, in order.
         AcknowledgeShares(AcknowledgeShares) -> Vec<Result<(), ShareError>>,

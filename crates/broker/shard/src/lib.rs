@@ -167,7 +167,7 @@ impl Shard {
         ));
         cx.rt.spawn(Cleaner::new(cx.clone(), replicas.clone(), logs.clone()).run());
         cx.rt.spawn(repairs.clone().run());
-        cx.rt.spawn(reads.clone().push_to_subscribers());
+        cx.rt.spawn(reads.clone().deliver_to_subscribers());
         cx.rt.spawn(leaders.clone().propose());
         cx.rt.spawn(FailureReporter::new(cx.clone(), replicas.clone()).run());
         cx.rt.spawn(RetryComparer::new(cx.clone(), replicas.clone()).run());

@@ -82,6 +82,7 @@ impl Pending {
         if self.by_producer.get_mut(&producer).is_some_and(|places| places.remove(place) && places.is_empty()) {
             self.by_producer.remove(&producer);
         }
+        debug_assert!(!self.is_empty() || self.bytes == 0 && self.by_producer.is_empty(), "left over: {self:?}");
         Some(offset)
     }
 }

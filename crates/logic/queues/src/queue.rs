@@ -131,6 +131,7 @@ impl Queue {
             self.spans.truncate(kept);
             self.end_offset = end_offset;
             self.changes += 1;
+            self.assert_spans();
         }
     }
 
@@ -290,6 +291,20 @@ impl Queue {
                 && join(&mut one.offsets, &next.offsets)
         });
         self.spans.shrink_to(2 * self.spans.len() + 16);
+        self.assert_spans();
+    }
+
+    fn assert_spans(&self) {
+        let Queue { spans, end_offset, .. } = self;
+        debug_assert!(spans.iter().all(|span| !span.offsets.is_empty()), "a span is empty: {spans:?}");
+        debug_assert!(
+            spans.is_sorted_by(|one, next| one.offsets.end <= next.offsets.start),
+            "spans overlap: {spans:?}"
+        );
+        debug_assert!(
+            spans.last().is_none_or(|last| last.offsets.end <= *end_offset),
+            "beyond {end_offset}: {spans:?}"
+        );
     }
 }
 

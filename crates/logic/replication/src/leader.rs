@@ -23,7 +23,7 @@ use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffs
 use crate::probation::Probation;
 use crate::produce_waiters::{Acks, ProduceWaiters, Waiter};
 use crate::replica::{LagLimits, ReplicationSession};
-use crate::{AckError, Acknowledged, Effect, Effects, FetchTicket, divergence};
+use crate::{AckError, Acknowledged, Effect, Effects, WatchTicket, divergence};
 
 /// Fewer replicas are in sync than `min.insync.replicas`: nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,7 +68,7 @@ pub struct Leader {
     probation: Option<Box<Probation>>,
     flushed_waiters: ProduceWaiters,
     replicated_waiters: ProduceWaiters,
-    waiting_fetches: BTreeSet<FetchTicket>,
+    watches: BTreeSet<WatchTicket>,
     /// Where the partition begins, if it has records in the store.
     tier_start: Option<LogStartOffset>,
     /// How long followers may take to acknowledge while no controller is known; `None`: a controller is known.
@@ -105,7 +105,7 @@ impl Leader {
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
             tier_start: None,
-            waiting_fetches: BTreeSet::new(),
+            watches: BTreeSet::new(),
             ack_timeout: None,
             is_deserted: false,
         };
@@ -337,11 +337,11 @@ impl Leader {
     /// Records below `to` were deleted. All waiting fetches are woken, since their offsets may be among them.
     pub fn on_trimmed(&mut self, to: LogStartOffset, fx: &mut Effects) {
         self.offsets.trim_to(to);
-        self.wake_fetches(fx);
+        self.wake_watches(fx);
     }
 
-    pub fn wake_fetches(&self, fx: &mut Effects) {
-        fx.extend(self.waiting_fetches.iter().copied().map(Effect::Wake));
+    pub fn wake_watches(&self, fx: &mut Effects) {
+        fx.extend(self.watches.iter().copied().map(Effect::Wake));
     }
 
     pub fn set_tier_start(&mut self, start: Option<LogStartOffset>) {
@@ -390,17 +390,16 @@ impl Leader {
     pub fn on_resigned(&mut self, reason: AckError, fx: &mut Effects) {
         self.flushed_waiters.drain(|w| fx.push(refuse(&w, reason)));
         self.replicated_waiters.drain(|w| fx.push(refuse(&w, reason)));
-        self.wake_fetches(fx);
+        self.wake_watches(fx);
     }
 
-    /// Registers a waiting fetch, which is woken whenever the high watermark moves, until [`Leader::on_fetch_left`].
-    pub fn on_fetch_parked(&mut self, ticket: FetchTicket) {
-        self.waiting_fetches.insert(ticket);
+    /// Registers a watch, which is woken whenever the high watermark moves, until [`Leader::on_watch_ended`].
+    pub fn on_watch_begun(&mut self, ticket: WatchTicket) {
+        self.watches.insert(ticket);
     }
 
-    /// Unregisters a fetch that has stopped waiting.
-    pub fn on_fetch_left(&mut self, ticket: FetchTicket) {
-        self.waiting_fetches.remove(&ticket);
+    pub fn on_watch_ended(&mut self, ticket: WatchTicket) {
+        self.watches.remove(&ticket);
     }
 
     /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
@@ -419,7 +418,7 @@ impl Leader {
         self.isr.look(&self.offsets, now);
         if self.probation.as_mut().is_some_and(|probation| probation.look(self.isr.others(), now)) {
             fx.push(Effect::BeginServing(self.leadership.partition));
-            self.wake_fetches(fx);
+            self.wake_watches(fx);
         }
         if !self.serves() {
             return;
@@ -449,7 +448,7 @@ impl Leader {
         if self.offsets.raise_high_watermark(target) {
             let log_start = self.client_start();
             self.replicated_waiters.release(target.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
-            self.wake_fetches(fx);
+            self.wake_watches(fx);
         }
     }
 }

@@ -32,9 +32,9 @@ pub use follower::Follower;
 pub use leader::Leader;
 pub use produce_waiters::{Acks, ProduceTicket};
 
-/// Identifies a waiting fetch within its shard.
+/// Identifies a *watch* within its shard: a subscription or a share group that waits for a leader's offsets to move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct FetchTicket(pub u64);
+pub struct WatchTicket(pub u64);
 
 /// What the shard must do after an input to a leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,8 +44,8 @@ pub enum Effect {
         /// The acknowledgement, or the reason why there is none.
         outcome: Result<Acknowledged, AckError>,
     },
-    /// Retry this fetch: the high watermark, the log start offset or the leadership has changed.
-    Wake(FetchTicket),
+    /// Wake this watch: the high watermark, the log start offset or the leadership has changed.
+    Wake(WatchTicket),
     /// Propose this ISR to the controller. [`Leader::on_isr_answer`] must be called afterwards, even if no answer came.
     ProposeIsr(Box<IsrProposal>),
     /// Tell the controller that the given replica has lost records and must not be elected. Repeat the report until the

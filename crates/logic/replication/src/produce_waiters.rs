@@ -59,6 +59,7 @@ pub(crate) struct ProduceWaiters {
 impl ProduceWaiters {
     /// Parks a waiter in offset order. A duplicate waits at the original batch's offset, before newer batches.
     pub(crate) fn park(&mut self, waiter: Waiter) {
+        debug_assert!(waiter.deadline <= waiter.flush_deadline, "`earliest_deadline` ignores flush deadlines");
         let at = self.queue.iter().rposition(|w| w.end_offset <= waiter.end_offset).map_or(0, |at| at + 1);
         self.queue.insert(at, waiter);
         self.earliest_deadline = Some(self.earliest_deadline.map_or(waiter.deadline, |d| d.min(waiter.deadline)));

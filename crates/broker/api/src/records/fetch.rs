@@ -12,8 +12,12 @@
 //!                                   └─ subscribed ─► the shards deliver ──┘
 //! ```
 //!
+//! A partition is *due* if the fetch must ask its shard. A read that reaches the log's end begins a *subscription*. The
+//! shard then sends each *delivery* of new records in a *report*, through the session's *feed*.
+//!
 //! A consumer that keeps up costs one message from each shard that has new records, and none to any shard.
 
+mod decide;
 mod draft;
 mod gather;
 mod partitions;
@@ -60,8 +64,12 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
         // Drop a new session: clients take an empty response to a full request for a failure, and begin again.
         let kept = Some(session).filter(|session| !session.is_just_opened());
         let session_id = kept.as_ref().map_or(session::NO_SESSION_ID, |session| session.id);
-        kept.into_iter().for_each(|session| place.put_back(session));
-        quota.inspect(|quota| _ = quota.charge(0));
+        if let Some(session) = kept {
+            place.put_back(session);
+        }
+        if let Some(quota) = quota {
+            quota.charge(0);
+        }
         let response = FetchResponse::default().with_throttle_time_ms(context.pause_ms());
         return response.with_session_id(session_id).into_encoded(broker, header);
     };
@@ -72,11 +80,13 @@ pub(crate) async fn run(context: &RequestContext, request: FetchRequest) -> Resu
     let (draft, has_waited) =
         gather::gather(context, &terms, &mut session).await.map_err(|Stopping| Close::Stopping)?;
     let bytes = respond::count_sent_records(context, &session.partitions, &draft);
-    quota.inspect(|quota| _ = quota.charge(bytes));
-    let is_only_pushed = session.subscriptions.read_count() == reads_before && !session.partitions.has_slots_to_read();
-    if waits_long && bytes > 0 && is_only_pushed {
+    if let Some(quota) = quota {
+        quota.charge(bytes);
+    }
+    let has_only_deliveries = session.subscriptions.read_count() == reads_before && !session.partitions.has_due_slots();
+    if waits_long && bytes > 0 && has_only_deliveries {
         let next_records = session.subscriptions.feed.until_bytes_arrive(terms.bytes_min.min(terms.bytes_max));
-        context.session.fetch_streak.on_pushed_response(has_waited, next_records, broker.rt.now());
+        context.session.fetch_streak.on_delivered_response(has_waited, next_records, broker.rt.now());
     } else {
         context.session.fetch_streak.end();
     }

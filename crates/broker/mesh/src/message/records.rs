@@ -148,30 +148,39 @@ pub struct Fetched {
     /// Under `read_committed`: the transactions whose records the client must drop, by their first offsets. KafkaJS
     /// shows aborted records if they come in another order.
     pub aborted: Vec<Aborted>,
-    /// Where the next read continues; the requested offset if nothing was read.
+    /// The offset at which the read began.
+    pub first_offset: i64,
+    /// Where the next read continues; `first_offset` if nothing was read.
     pub next_offset: i64,
-    /// Set if the client's log has diverged: the leader epoch and the offset to which it must truncate (KIP-595).
-    pub diverging: Option<(LeaderEpoch, i64)>,
-    /// Set if the consumer must read from this other replica.
-    pub preferred_replica: Option<BrokerId>,
+    pub obstacle: Option<Obstacle>,
     /// Whether the records are older than the log's tail in memory.
     pub is_backlog: bool,
     /// Whether the requested offset was still in the log's tail in memory. If so, compaction has removed nothing from
     /// that offset on.
     pub begins_in_tail: bool,
-    /// The size of the next batch, if it was to be the first of the response and is too large for that.
-    pub withheld_bytes: Option<usize>,
-    /// Set by a call without room, if there are records to read.
-    pub unread: Option<Unread>,
-    /// The records are on their way from the store. Their arrival wakes the fetch.
-    pub is_loading: bool,
     /// Whether the replica is a follower that is behind its leader. Such a follower may stop serving consumers, which
-    /// only a read would notice. So each fetch must read the partition again, instead of waiting for pushed records.
+    /// only a read would notice. So each fetch must read the partition again, instead of waiting for deliveries.
     pub is_lagging_follower: bool,
     /// The partition's metrics, in which the records are counted once they are sent.
     pub metrics: Option<Arc<PartitionMetrics>>,
 }
 
+/// Why a read has not returned the records at `next_offset`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The client's log has diverged, and the client must truncate it to the end of this leader epoch (KIP-595).
+    Diverged { leader_epoch: LeaderEpoch, end_offset: i64 },
+    /// The consumer must read from this other replica (KIP-392).
+    PreferredReplica(BrokerId),
+    /// The records are on their way from the store. Their arrival wakes the fetch.
+    Loading,
+    /// The next batch was to be the first of the response, and needs more memory than the fetch has reserved.
+    BatchTooLarge { bytes: usize },
+    /// The call had no room for records. It has only asked whether there are any.
+    NoRoom(Unread),
+}
+
+/// The records that a consumer has yet to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unread {
     InMemory { bytes: usize },
@@ -187,21 +196,23 @@ impl Fetched {
             log_start_offset: -1,
             records: SharedBatches::default(),
             aborted: Vec::new(),
+            first_offset: offset,
             next_offset: offset,
-            diverging: None,
-            preferred_replica: None,
+            obstacle: None,
             is_backlog: false,
             begins_in_tail: false,
-            withheld_bytes: None,
-            unread: None,
-            is_loading: false,
             is_lagging_follower: false,
             metrics: None,
         }
     }
 
+    pub fn stopped_by(self, obstacle: Obstacle) -> Fetched {
+        Fetched { obstacle: Some(obstacle), ..self }
+    }
+
     /// Appends the result of a `later` read, which began where this one ended.
     pub fn joined_with(mut self, later: Fetched) -> Fetched {
+        debug_assert_eq!(self.next_offset, later.first_offset, "only adjacent reads are joined");
         if !later.aborted.is_empty() {
             self.aborted.extend(later.aborted);
             self.aborted.sort_by_key(|aborted| (aborted.first_offset, aborted.producer_id));
@@ -210,6 +221,7 @@ impl Fetched {
         Fetched {
             records: ForConsumers::join(self.records, later.records),
             aborted: self.aborted,
+            first_offset: self.first_offset,
             is_backlog: self.is_backlog || later.is_backlog,
             metrics: self.metrics.or(later.metrics),
             ..later
@@ -236,7 +248,7 @@ impl Fetched {
 
     /// Whether another read would return more now.
     pub fn has_more(&self, isolation: Isolation) -> bool {
-        self.next_offset < self.end_offset(isolation) && !self.is_loading
+        self.next_offset < self.end_offset(isolation) && !self.is_loading()
     }
 
     /// Whether the read has reached the end of what the client may read here, so that it can only wait for new records.
@@ -246,7 +258,16 @@ impl Fetched {
 
     /// Whether the client must go on at another offset, or with another replica.
     pub fn redirects(&self) -> bool {
-        self.diverging.is_some() || self.preferred_replica.is_some()
+        matches!(self.obstacle, Some(Obstacle::Diverged { .. } | Obstacle::PreferredReplica(_)))
+    }
+
+    pub fn is_loading(&self) -> bool {
+        self.obstacle == Some(Obstacle::Loading)
+    }
+
+    /// The size of the batch of an [`Obstacle::BatchTooLarge`].
+    pub fn withheld_bytes(&self) -> Option<usize> {
+        if let Some(Obstacle::BatchTooLarge { bytes }) = self.obstacle { Some(bytes) } else { None }
     }
 }
 

@@ -15,7 +15,7 @@ pub struct Subscriber(pub ShardId, pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub usize);
 
-/// Identifies one subscription, under which a shard pushes a partition's new records to a fetch session. A later
+/// Identifies one subscription, under which a shard delivers a partition's new records to a fetch session. A later
 /// subscription to the same partition has another id, so the session can ignore records that still arrive for an
 /// earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct SubscriptionId {
     pub read_number: u64,
 }
 
-/// The part of a read request that asks the shard to push later records through `feed`. The shard does so for each
+/// The part of a read request that asks the shard to deliver later records through `feed`. The shard does so for each
 /// partition that the request reads to the end of its log. Any earlier subscription for one of the `slots` ends.
 pub struct Subscribe {
     pub feed: Arc<FeedSender>,
@@ -37,6 +37,6 @@ pub struct Subscribe {
 
 pub struct Unsubscribe {
     pub subscriber: Subscriber,
-    /// The partitions whose records the shard must stop pushing. `None` means all, because the fetch session has ended.
+    /// The partitions whose records the shard must stop delivering. `None` means all, because the fetch session has ended.
     pub slots: Option<Vec<Slot>>,
 }

@@ -24,7 +24,8 @@ pub(crate) struct FlushCycles {
     /// operations per second.
     next_cycle_not_before: Cell<Option<Monotonic>>,
     timing: RefCell<CycleTiming>,
-    /// The logs that have unflushed data, in the order in which they got it; each at most once.
+    /// The logs that have unflushed data, in the order in which they got it. Only a replica that was reopened
+    /// meanwhile can be listed twice.
     dirty: RefCell<Vec<PartitionId>>,
     /// The LSN up to which the next cycle must make the epoch journal durable. It is set when replicated batches
     /// introduce a new leader epoch.
@@ -93,11 +94,16 @@ impl FlushCycles {
         self.work.notified().await;
     }
 
+    pub(crate) fn oldest_number(&self) -> u64 {
+        self.ended.get()
+    }
+
     pub(crate) fn next_number(&self) -> u64 {
         self.ended.get() + self.in_flight() as u64
     }
 
     pub(crate) fn begin(&self) {
+        debug_assert!(!self.is_closed.get(), "a cycle begins only after `until_next_may_begin`");
         let now = self.rt.now();
         self.timing.borrow_mut().on_cycle_begun(now);
         self.next_cycle_not_before.set(self.drive.on_cycle_begun(now));
@@ -110,6 +116,7 @@ impl FlushCycles {
 
     /// Waits until all cycles before this one have ended.
     pub(crate) async fn until_oldest(&self, number: u64) {
+        debug_assert!(number <= self.next_number(), "cycle {number} waits for a cycle that has not begun");
         while self.ended.get() < number {
             self.next_end().await;
         }

@@ -103,6 +103,7 @@ impl Logs {
     ) {
         let outcome = self.make_durable(&dir, &cycle, plans, entry, epochs).await;
         dir.cycles.until_oldest(number).await;
+        debug_assert_eq!(dir.cycles.oldest_number(), number, "cycles end in the order in which they began");
         let waiting = self.replicas.produces.pending.calls_expecting_next_batch();
         self.apply_cycle(&dir, cycle, outcome);
         dir.cycles.end(waiting - self.replicas.produces.pending.calls_expecting_next_batch());

@@ -225,7 +225,7 @@ impl Queues {
         };
         let mut fetched = self.reads.read_led((share.partition, share.leader_epoch), offset, limit, isolation).await?;
         if fetched.records.is_empty() {
-            turn.withheld_bytes = fetched.withheld_bytes;
+            turn.withheld_bytes = fetched.withheld_bytes();
             return Ok(None);
         }
         fetched.aborted.retain(|_| !self.cx.config.injected.shares.deliver_aborted.is_on());

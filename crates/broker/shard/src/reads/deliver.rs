@@ -12,7 +12,7 @@ use super::{Limit, Reads};
 
 impl Reads {
     /// Sends new records to the subscribed fetch sessions, for as long as the shard lives.
-    pub(crate) async fn push_to_subscribers(self) {
+    pub(crate) async fn deliver_to_subscribers(self) {
         loop {
             for subscriber in self.subscriptions.next_awaiting_report().await {
                 self.subscriptions

@@ -5,7 +5,7 @@
 use std::cell::Cell;
 
 use futures_util::{StreamExt, stream};
-use mesh::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, Reader, ShardFetch};
+use mesh::message::{FetchError, FetchOutcome, FetchPart, Fetched, Isolation, Obstacle, Reader, ShardFetch};
 use model::replication::ReadNotice;
 use records::batch::ForConsumers;
 use storage::log::ReadError;
@@ -19,7 +19,7 @@ const CONCURRENT_READS_MAX: usize = 16;
 
 impl Reads {
     /// Reads the requested partitions, up to the byte limit of `call`. If the call asks for it, new records of the
-    /// partitions that were read to their end are pushed to its fetch session from now on.
+    /// partitions that were read to their end are delivered to its fetch session from now on.
     pub async fn fetch(&self, call: ShardFetch) -> Vec<FetchOutcome> {
         let outcomes = self.fetch_parts(&call).await;
         self.subscriptions.subscribe(call, &outcomes);
@@ -36,7 +36,7 @@ impl Reads {
             let fetched = self.fetch_past_empty_batches(*part, own, &call.reader).await?;
             // The caller has kept room apart for what a first batch has beyond its part's limit.
             let taken = fetched
-                .withheld_bytes
+                .withheld_bytes()
                 .unwrap_or(fetched.bytes() - fetched.records.len().saturating_sub(part.bytes_max));
             limit.update(|limit| Limit { bytes: limit.bytes.saturating_sub(taken), ..limit });
             Ok(fetched)
@@ -59,11 +59,12 @@ impl Reads {
         limit: Limit,
         reader: &Reader,
     ) -> FetchOutcome {
+        let first_offset = part.offset;
         let mut begins_in_tail = true;
         loop {
             let mut fetched = self.fetch_part(part, limit, reader).await?;
             begins_in_tail &= fetched.begins_in_tail;
-            if fetched.is_loading && self.cx.config.injected.await_store_in_fetch.is_on() {
+            if fetched.is_loading() && self.cx.config.injected.await_store_in_fetch.is_on() {
                 self.cx.rt.sleep(limits::FETCH_MEMORY_WAIT).await;
                 continue;
             }
@@ -73,7 +74,7 @@ impl Reads {
                     part.last_fetched_epoch = None;
                 }
                 ForConsumers::Records(records) | ForConsumers::OnlyOffsets(records) => {
-                    return Ok(Fetched { records, begins_in_tail, ..fetched });
+                    return Ok(Fetched { records, first_offset, begins_in_tail, ..fetched });
                 }
             }
         }
@@ -87,7 +88,7 @@ impl Reads {
         let Some(read) = read else { return Ok(fetched) };
         let Err(error) = self.execute(read, (&part, limit), &mut fetched).await else { return Ok(fetched) };
         let table = &mut *self.replicas.table_mut();
-        self.on_unread(table.get_mut(part.partition).filter(|_| reader.location.is_some()), fetched, error)
+        self.on_read_error(table.get_mut(part.partition).filter(|_| reader.location.is_some()), fetched, error)
     }
 
     /// Returns the result without its records, and the read for those if one is needed.
@@ -103,7 +104,7 @@ impl Reads {
             // The consumer may have been sent to a follower here that has since been moved away, or has failed.
             Err(error @ (FetchError::NotLeader | FetchError::Storage)) if may_follow => {
                 let leader = self.leader_of(part.partition).map_err(|_| error)?;
-                return Ok((Fetched { preferred_replica: Some(leader), ..Fetched::unknown(part.offset) }, None));
+                return Ok((Fetched::unknown(part.offset).stopped_by(Obstacle::PreferredReplica(leader)), None));
             }
             replica => replica?,
         };
@@ -132,14 +133,16 @@ impl Reads {
             }
             Role::Follower(_) => Some(self.leader_of(part.partition)?),
         };
+        if let Some(broker) = preferred_replica {
+            return Ok((empty.stopped_by(Obstacle::PreferredReplica(broker)), None));
+        }
         match comparison {
-            _ if preferred_replica.is_some() => return Ok((Fetched { preferred_replica, ..empty }, None)),
-            EpochComparison::Diverges(epoch, end) => {
-                return Ok((Fetched { diverging: Some((epoch, end)), ..empty }, None));
+            EpochComparison::Diverges(leader_epoch, end_offset) => {
+                return Ok((empty.stopped_by(Obstacle::Diverged { leader_epoch, end_offset }), None));
             }
-            EpochComparison::AwaitsStore => return Ok((Fetched { is_loading: true, ..empty }, None)),
+            EpochComparison::AwaitsStore => return Ok((empty.stopped_by(Obstacle::Loading), None)),
             EpochComparison::StoreFailed => {
-                return Ok((self.on_unread(Some(replica), empty, ReadError::Offline)?, None));
+                return Ok((self.on_read_error(Some(replica), empty, ReadError::Offline)?, None));
             }
             EpochComparison::Agrees if part.offset > log_end => return Ok((empty, None)),
             EpochComparison::Agrees => {}
@@ -147,17 +150,17 @@ impl Reads {
         empty.begins_in_tail = replica.log.holds_in_memory(part.offset);
         match self.plan_range(replica, (part, limit, reader.isolation), &mut empty) {
             Ok(read) => Ok((Fetched { metrics: limit.has_room().then(|| replica.metrics.clone()), ..empty }, read)),
-            Err(error) => Ok((self.on_unread(Some(replica), empty, error)?, None)),
+            Err(error) => Ok((self.on_read_error(Some(replica), empty, error)?, None)),
         }
     }
 
     /// The outcome of a read that has failed. A follower leaves the consumer to its leader.
-    fn on_unread(&self, replica: Option<&mut LocalReplica>, empty: Fetched, error: ReadError) -> FetchOutcome {
+    fn on_read_error(&self, replica: Option<&mut LocalReplica>, empty: Fetched, error: ReadError) -> FetchOutcome {
         let Some(LocalReplica { id, role: Role::Follower(following), .. }) = replica else {
             return Err(read_error(error, empty.log_start_offset, empty.high_watermark));
         };
         following.tell_leader(*id, ReadNotice::Unreadable);
-        Ok(Fetched { preferred_replica: Some(self.leader_of(*id)?), ..empty })
+        Ok(empty.stopped_by(Obstacle::PreferredReplica(self.leader_of(*id)?)))
     }
 }
 

@@ -5,7 +5,7 @@
 //! *Why* read ahead: a consumer requests the next records only after it has processed the last ones, and the disk would
 //! be idle until then. Checking the next response ahead, too, would gain at most 2 %.
 
-use mesh::message::{FetchOutcome, FetchPart, Fetched, Isolation, Unread};
+use mesh::message::{FetchOutcome, FetchPart, Fetched, Isolation, Obstacle, Unread};
 use model::{LeaderEpoch, PartitionId};
 use storage::drive::Work;
 use storage::log::ReadError;
@@ -89,10 +89,14 @@ impl Reads {
             false => fetched.end_offset(isolation),
         };
         if !limit.has_room() {
-            fetched.unread = (part.offset < end_offset).then(|| match replica.log.holds_in_memory(part.offset) {
-                true => Unread::InMemory { bytes: replica.log.readable_bytes(part.offset, end_offset) },
-                false => Unread::OnDisk { bytes_max: replica.log.stored_bytes_from(part.offset) },
-            });
+            if part.offset < end_offset {
+                let unread = if replica.log.holds_in_memory(part.offset) {
+                    Unread::InMemory { bytes: replica.log.readable_bytes(part.offset, end_offset) }
+                } else {
+                    Unread::OnDisk { bytes_max: replica.log.stored_bytes_from(part.offset) }
+                };
+                fetched.obstacle = Some(Obstacle::NoRoom(unread));
+            }
             return Ok(None);
         }
         if isolation == Isolation::ReadCommitted {
@@ -148,7 +152,7 @@ impl Reads {
         fetched.records = done.records;
         fetched.next_offset = done.next_offset;
         fetched.is_backlog = is_backlog;
-        fetched.withheld_bytes = done.withheld_bytes;
+        fetched.obstacle = done.withheld_bytes.map(|bytes| Obstacle::BatchTooLarge { bytes });
         Ok(())
     }
 }

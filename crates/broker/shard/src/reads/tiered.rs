@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_lite::future::{or, pending};
 use futures_util::future::join_all;
-use mesh::message::{FetchPart, Fetched, Isolation, Unread};
+use mesh::message::{FetchPart, Fetched, Isolation, Obstacle, Unread};
 use metrics::PartitionMetrics;
 use model::{LeaderEpoch, PartitionId};
 use storage::log::{Block, FoundOffset, ReadError};
@@ -59,13 +59,10 @@ impl Reads {
     ) -> Result<Fetched, ReadError> {
         let (blocks, offset) = (&self.replicas.remote.blocks, part.offset);
         let Some((end_offset, Some(block))) = blocks.find(replica.id, offset) else {
-            return self
-                .want(replica, offset)
-                .map(|()| Fetched { is_loading: true, ..empty })
-                .ok_or(ReadError::Offline);
+            return self.want(replica, offset).map(|()| empty.stopped_by(Obstacle::Loading)).ok_or(ReadError::Offline);
         };
         if !limit.has_room() {
-            return Ok(Fetched { unread: Some(Unread::OnDisk { bytes_max: usize::MAX }), ..empty });
+            return Ok(empty.stopped_by(Obstacle::NoRoom(Unread::OnDisk { bytes_max: usize::MAX })));
         }
         let bytes_max = part.bytes_max.min(limit.bytes);
         let done = block.read(offset..empty.end_offset(isolation), bytes_max, limit.first_batch_bytes);
@@ -80,8 +77,15 @@ impl Reads {
         let aborted = (isolation == Isolation::ReadCommitted).then(|| block.aborted(offset..done.next_offset));
         let mut aborted = aborted.unwrap_or_default();
         aborted.sort_unstable_by_key(|aborted| aborted.first_offset);
-        let (records, next_offset, withheld_bytes) = (done.records, done.next_offset, done.withheld_bytes);
-        Ok(Fetched { records, next_offset, withheld_bytes, aborted, is_backlog: true, ..empty })
+        let obstacle = done.withheld_bytes.map(|bytes| Obstacle::BatchTooLarge { bytes });
+        Ok(Fetched {
+            records: done.records,
+            next_offset: done.next_offset,
+            obstacle,
+            aborted,
+            is_backlog: true,
+            ..empty
+        })
     }
 
     /// Returns `None` if the consumer must get an error.
@@ -119,11 +123,11 @@ impl History {
         };
         if self.reported(Box::pin(supplied).await).is_some() {
             wanted.borrow_mut().remove(&key);
-            return replicas.wake_fetches(self.id);
+            return replicas.wake_watches(self.id);
         }
         cx.rt.sleep_until(reported_at).await;
         wanted.borrow_mut().insert(key, Wanted::Failed);
-        replicas.wake_fetches(self.id);
+        replicas.wake_watches(self.id);
         cx.rt.sleep(FAILURE_KEPT).await;
         wanted.borrow_mut().extract_if(key..=key, |_, state| *state == Wanted::Failed).for_each(drop);
     }
@@ -236,7 +240,7 @@ impl History {
             cx.rt.sleep_until(reported_at).await;
         }
         replicas.remote.epoch_end_searches.finish((self.id, epoch), found);
-        replicas.wake_fetches(self.id);
+        replicas.wake_watches(self.id);
     }
 
     /// Loads a block that the cache need not keep for a consumer.

@@ -1,6 +1,6 @@
 //! Knows which fetch sessions have reached the ends of this shard's logs, and reports the changes to their feeds.
 //!
-//! *Invariants*: a subscription is parked with the role of its replica, which wakes it when its offsets move or the role
+//! *Invariants*: a subscription is registered with the role of its replica, which wakes it when its offsets move or the role
 //! ends. The next report then has a delivery for it, or ends it. A subscription lasts for one leader epoch at most.
 //! *Not here*: reading the records (`reads::deliver`); the session (`api::records::fetch`), which pays for this memory.
 
@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use mesh::feed::{DeliveriesAhead, FeedSender, PushReport};
+use mesh::feed::{DeliveriesAhead, FeedSender, Report};
 use mesh::message::{
     FetchOutcome, FetchPart, Fetched, Reader, ShardFetch, Slot, Subscribe, Subscriber, SubscriptionId, Unsubscribe,
 };
 use mesh::meter::{self, Payer};
 use model::ShardId;
-use replication::FetchTicket;
+use replication::WatchTicket;
 
 use super::watch::OffsetWaiter;
 use super::{FollowerReaders, Replicas, Role};
@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::outbox::Outbox;
 
 /// The subscriptions of all fetch sessions to the partitions of a shard. A subscription has a partition's new records
-/// pushed to a session that has read to the end of the log.
+/// delivered to a session that has read to the end of the log.
 pub(crate) struct FetchSubscriptions {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
@@ -46,12 +46,12 @@ struct SubscribedSession {
 /// A fetch session's subscription to the new records of one partition.
 struct PartitionSubscription {
     id: SubscriptionId,
-    /// The read that fetches the next records to push to the session.
+    /// The read that fetches the next records to deliver to the session.
     part: FetchPart,
     /// The log start offset when the subscription began. If it rises, the subscription ends, because records that are
     /// on their way to the session may have been deleted.
     log_start_offset: i64,
-    ticket: FetchTicket,
+    ticket: WatchTicket,
     deliveries_ahead: DeliveriesAhead,
     /// The follower's list of waiters that has this subscription, if a follower serves it.
     follower_readers: Option<Rc<FollowerReaders>>,
@@ -102,6 +102,7 @@ impl FetchSubscriptions {
         let Some(Subscribe { feed, read_number, slots }) = call.subscribe.filter(|it| !it.feed.is_closed()) else {
             return;
         };
+        debug_assert!(slots.len() == outcomes.len() && call.parts.len() == outcomes.len(), "each read has a slot");
         let mut sessions = self.sessions.borrow_mut();
         let session = sessions.entry(feed.subscriber).or_insert_with(|| {
             let awaiting_report = self.awaiting_report.clone();
@@ -152,7 +153,8 @@ impl FetchSubscriptions {
         let mut sessions = self.sessions.borrow_mut();
         let Some(session) = sessions.get_mut(&to) else { return };
         let woken = session.woken.clone();
-        let mut report = PushReport::default();
+        debug_assert!(woken.expects_report.get(), "each report is announced");
+        let mut report = Report::default();
         meter::run(&self.cx.rt, session.quota_payer.clone(), || {
             while let Some(slot) = woken.pop() {
                 let Some(subscription) = session.subscriptions.get_mut(&slot) else { continue };
@@ -161,6 +163,10 @@ impl FetchSubscriptions {
                 let is_delivered = self.register_with_replica(subscription, &woken, &session.reader)
                     && woken.feed.wants_delivery(&mut subscription.deliveries_ahead)
                     && read(subscription.part, &session.reader, &woken.feed).is_some_and(|fetched| {
+                        debug_assert!(
+                            subscription.part.offset <= fetched.next_offset,
+                            "a subscription never goes back"
+                        );
                         subscription.part.offset = fetched.next_offset;
                         fetched.log_start_offset == subscription.log_start_offset
                             && woken.feed.try_add_delivery(&mut report, subscription.id, fetched)
@@ -185,9 +191,9 @@ impl FetchSubscriptions {
         let waiter = OffsetWaiter::Subscription(session.woken.clone(), id.slot);
         let ticket = self.replicas.offset_waiters.insert(waiter);
         // If the read still waits for the remote store, the consumer's last leader epoch has not been checked for
-        // divergence. The subscription then keeps that epoch. No records are pushed for a subscription with an epoch,
+        // divergence. The subscription then keeps that epoch. No records are delivered for a subscription with an epoch,
         // so the session falls back to an ordinary read, which makes the check.
-        let last_fetched_epoch = read.last_fetched_epoch.filter(|_| fetched.is_loading);
+        let last_fetched_epoch = read.last_fetched_epoch.filter(|_| fetched.is_loading());
         let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch, ..read };
         let mut subscription = PartitionSubscription {
             id,
@@ -202,7 +208,8 @@ impl FetchSubscriptions {
         {
             session.woken.add(id.slot);
         }
-        session.subscriptions.insert(id.slot, subscription);
+        let replaced = session.subscriptions.insert(id.slot, subscription);
+        debug_assert!(replaced.is_none(), "a subscription ends before the next one begins, or its watch would stay");
     }
 
     /// Whether the replica is still as `fetched` describes it. It may have changed while the fetch waited for the disk
@@ -211,7 +218,7 @@ impl FetchSubscriptions {
         self.replicas.table().get(part.partition).is_some_and(|replica| {
             replica.reported_start_offset() == fetched.log_start_offset
                 && replica.role.offsets().high_watermark().0 == fetched.high_watermark
-                && (!fetched.is_loading || self.awaits_remote_store(part))
+                && (!fetched.is_loading() || self.awaits_remote_store(part))
         })
     }
 
@@ -238,7 +245,7 @@ impl FetchSubscriptions {
         subscription.part.current_leader_epoch = Some(replica.role.leader_epoch());
         match &mut replica.role {
             Role::Leader(leading) => {
-                leading.leader.on_fetch_parked(subscription.ticket);
+                leading.leader.on_watch_begun(subscription.ticket);
                 true
             }
             Role::Follower(following) if following.serves_readers(partition, &self.cx) => {

@@ -112,7 +112,7 @@ impl Replicas {
             }
         }
         self.trim_to_tier(id);
-        self.wake_fetches(id);
+        self.wake_watches(id);
     }
 
     /// Has the leader examine an object that an error has shown to be missing or damaged. Returns whether that is news.
@@ -181,9 +181,9 @@ impl Replicas {
         self.update(|table, effects| table.get_mut(id).map(|replica| replica.trim(offset, effects)));
     }
 
-    pub(crate) fn wake_fetches(&self, id: PartitionId) {
+    pub(crate) fn wake_watches(&self, id: PartitionId) {
         self.update(|table, effects| match table.get(id).map(|replica| &replica.role) {
-            Some(Role::Leader(leading)) => leading.leader.wake_fetches(effects),
+            Some(Role::Leader(leading)) => leading.leader.wake_watches(effects),
             Some(Role::Follower(following)) => following.wake_readers(),
             None => {}
         });

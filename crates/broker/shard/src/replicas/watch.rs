@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use mesh::message::Slot;
 use model::PartitionId;
-use replication::FetchTicket;
+use replication::WatchTicket;
 use runtime::local::Notify;
 use slab::Slab;
 
@@ -44,18 +44,18 @@ impl OffsetWaiter {
 pub(super) struct OffsetWaiters(RefCell<Slab<OffsetWaiter>>);
 
 impl OffsetWaiters {
-    pub(super) fn insert(&self, waiter: OffsetWaiter) -> FetchTicket {
-        FetchTicket(self.0.borrow_mut().insert(waiter) as u64)
+    pub(super) fn insert(&self, waiter: OffsetWaiter) -> WatchTicket {
+        WatchTicket(self.0.borrow_mut().insert(waiter) as u64)
     }
 
     /// Wakes the waiter with this ticket, unless it has been removed.
-    pub(super) fn wake(&self, ticket: FetchTicket) {
+    pub(super) fn wake(&self, ticket: WatchTicket) {
         if let Some(waiter) = self.0.borrow().get(ticket.0 as usize) {
             waiter.wake();
         }
     }
 
-    fn remove(&self, ticket: FetchTicket) -> OffsetWaiter {
+    fn remove(&self, ticket: WatchTicket) -> OffsetWaiter {
         self.0.borrow_mut().remove(ticket.0 as usize)
     }
 }
@@ -64,7 +64,7 @@ impl OffsetWaiters {
 struct WatchGuard<'a> {
     replicas: &'a Replicas,
     partition: PartitionId,
-    ticket: FetchTicket,
+    ticket: WatchTicket,
 }
 
 impl Drop for WatchGuard<'_> {
@@ -83,16 +83,16 @@ impl Replicas {
     ) -> T {
         let ticket = self.offset_waiters.insert(OffsetWaiter::Task(moved));
         if let Some(leading) = self.table_mut().leading(id) {
-            leading.leader.on_fetch_parked(ticket);
+            leading.leader.on_watch_begun(ticket);
         }
         let _watch = WatchGuard { replicas: self, partition: id, ticket };
         work.await
     }
 
     /// Ends the registration with this ticket, and returns its waiter.
-    pub(super) fn end_watch(&self, id: PartitionId, ticket: FetchTicket) -> OffsetWaiter {
+    pub(super) fn end_watch(&self, id: PartitionId, ticket: WatchTicket) -> OffsetWaiter {
         if let Some(leading) = self.table_mut().leading(id) {
-            leading.leader.on_fetch_left(ticket);
+            leading.leader.on_watch_ended(ticket);
         }
         self.offset_waiters.remove(ticket)
     }

@@ -84,6 +84,7 @@ impl SendWindow {
     /// How many more bytes the stream may send. The last batch may exceed them. If that batch is a copy, it takes no room
     /// from new records.
     pub(crate) fn room(&self, in_flight: InFlight) -> usize {
+        debug_assert!(in_flight.copy_bytes <= in_flight.bytes, "copies are a part of the bytes in flight");
         let excess_bytes = in_flight.copy_bytes.saturating_sub(self.copy_bytes_max());
         self.bytes.max(1).saturating_sub(in_flight.bytes - excess_bytes)
     }

@@ -434,6 +434,7 @@ impl State {
     /// start offset.
     pub(crate) fn on_sent(&mut self, id: PartitionId, next_offset: i64, sent: InFlight) {
         let Some(progress) = self.open.get_mut(&id) else { return };
+        debug_assert!(progress.cursor.next_offset <= next_offset, "{id:?}: a session sends its offsets in order");
         progress.cursor.next_offset = next_offset;
         progress.cursor.in_flight_bytes += sent.bytes;
         progress.has_moved = false;
@@ -444,6 +445,7 @@ impl State {
     fn remove_partition(&mut self, id: PartitionId) -> Option<SendProgress> {
         let progress = self.open.remove(&id)?;
         progress.sent.iter().for_each(|(_, sent)| self.in_flight -= *sent);
+        debug_assert!(!self.open.is_empty() || self.in_flight.bytes == 0, "bytes are in flight without a session");
         Some(progress)
     }
 }
@@ -457,6 +459,11 @@ impl SendProgress {
             self.sent.pop_front();
         }
         self.cursor.in_flight_bytes -= acked.bytes;
+        debug_assert_eq!(
+            self.cursor.in_flight_bytes,
+            self.sent.iter().map(|(_, sent)| sent.bytes).sum::<usize>(),
+            "the bytes in flight are those of the unacknowledged chunks"
+        );
         acked
     }
 }

@@ -48,6 +48,11 @@ impl Group {
                 take(&mut next, &target, assignment_epoch, is_free);
             }
         }
+        debug_assert!(
+            each(&next.revoking)
+                .all(|((topic, index), _)| !next.assigned.get(&topic).is_some_and(|it| it.contains_key(&index))),
+            "a member keeps a partition that it must give up"
+        );
         let is_same = (next.member_epoch, next.state, &next.assigned, &next.revoking)
             == (current.member_epoch, current.state, &current.assigned, &current.revoking);
         if !is_same {

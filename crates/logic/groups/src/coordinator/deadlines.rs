@@ -13,7 +13,8 @@ impl Deadlines {
     /// Moves the group's entry from `armed_at` to `deadline`; `u64::MAX` stands for no entry.
     pub(super) fn set(&mut self, group_id: &Arc<str>, armed_at: &mut u64, deadline: u64) {
         if *armed_at != u64::MAX {
-            self.0.remove(&(*armed_at, group_id.clone()));
+            let was_armed = self.0.remove(&(*armed_at, group_id.clone()));
+            debug_assert!(was_armed, "group {group_id} has no deadline at {armed_at}");
         }
         if deadline != u64::MAX {
             self.0.insert((deadline, group_id.clone()));

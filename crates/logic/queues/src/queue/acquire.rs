@@ -118,6 +118,7 @@ impl Queue {
                 free_locks -= records;
             } else {
                 let index = self.isolate(&offsets).start;
+                debug_assert!(self.spans[index].lock.is_none(), "{offsets:?} is locked by two sessions");
                 self.spans[index] = locked;
             }
             from = offsets.end;

@@ -15,7 +15,7 @@ use model::replication::{ReplicaAck, SessionAnswer, SessionRequest};
 use model::{BrokerEpoch, BrokerId, LeaderEpoch, Monotonic, PartitionEpoch, PartitionId, TopicId};
 use proptest::prelude::*;
 
-use crate::FetchTicket;
+use crate::WatchTicket;
 use crate::isr::{AssignedReplica, Assignment};
 use crate::leader::Leadership;
 use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
@@ -280,12 +280,12 @@ impl Run {
             Input::Park => {
                 let ticket = self.ticket();
                 self.model.parked.insert(ticket);
-                self.leader.on_fetch_parked(FetchTicket(ticket));
+                self.leader.on_watch_begun(WatchTicket(ticket));
             }
             Input::Leave { pick } => {
                 if let Some(ticket) = self.model.parked.iter().nth(pick % self.model.parked.len().max(1)).copied() {
                     self.model.parked.remove(&ticket);
-                    self.leader.on_fetch_left(FetchTicket(ticket));
+                    self.leader.on_watch_ended(WatchTicket(ticket));
                 }
             }
         }
@@ -307,7 +307,7 @@ impl Run {
                     assert!(self.answered.insert(ticket), "ticket {ticket} is answered twice");
                     outcome.answers.insert(ticket, answer.map(|acknowledged| acknowledged.base_offset));
                 }
-                Effect::Wake(FetchTicket(ticket)) => {
+                Effect::Wake(WatchTicket(ticket)) => {
                     outcome.wakes.insert(ticket);
                 }
                 Effect::ProposeIsr(proposal) => panic!("nobody lags, nobody may join: {proposal:?}"),

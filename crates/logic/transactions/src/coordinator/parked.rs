@@ -93,7 +93,8 @@ impl Parked {
     pub(super) fn put(&mut self, id: &str, requests: Vec<Waiting>, wake_ms: u64) {
         let id = Arc::<str>::from(id);
         self.by_time.insert((wake_ms, id.clone()));
-        self.by_id.insert(id, (wake_ms, requests));
+        let earlier = self.by_id.insert(id, (wake_ms, requests));
+        debug_assert!(earlier.is_none(), "these requests would never be answered: {earlier:?}");
     }
 
     /// The ids with their times, earliest first.

@@ -103,7 +103,8 @@ impl Table {
             self.unfinished.insert((entry.state.started_ms, id.clone()));
         }
         if matches!(entry.state.status, Status::Prepare(_)) {
-            self.unsent.insert(offset, id.clone());
+            let other = self.unsent.insert(offset, id.clone());
+            debug_assert!(other.is_none(), "two transactions are prepared at offset {offset}");
         }
         self.memory += entry.state.memory(&id);
         self.entries.insert(id, Box::new(entry));
@@ -112,11 +113,14 @@ impl Table {
     fn remove(&mut self, id: &str) -> Option<Arc<str>> {
         let (id, entry) = self.entries.remove_entry(id)?;
         if let Some(due_ms) = entry.due_ms(self.id_expiration_ms) {
-            self.by_due.remove(&(due_ms, id.clone()));
+            let was_listed = self.by_due.remove(&(due_ms, id.clone()));
+            debug_assert!(was_listed, "{id} is not listed as due at {due_ms}");
         }
-        self.unfinished.remove(&(entry.state.started_ms, id.clone()));
+        let was_unfinished = self.unfinished.remove(&(entry.state.started_ms, id.clone()));
+        debug_assert_eq!(was_unfinished, entry.state.is_unfinished(), "the index of unfinished transactions, for {id}");
         self.unsent.remove(&entry.offset);
         self.memory -= entry.state.memory(&id);
+        debug_assert!(!self.entries.is_empty() || self.memory == 0 && self.by_due.is_empty(), "left over: {self:?}");
         Some(id)
     }
 

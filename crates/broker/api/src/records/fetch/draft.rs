@@ -22,13 +22,13 @@ pub(super) enum PartitionFailure {
     /// The partition was refused with this error code before any shard was asked for it.
     Refused(Code),
     /// The partition's shard could not read it.
-    Unread(PartitionId, FetchError),
+    ReadFailed(PartitionId, FetchError),
 }
 
 /// The records and errors that a fetch has gathered for its response so far.
 #[derive(Default)]
 pub(super) struct ResponseDraft {
-    /// The records or the error of each partition that was read or has had records pushed, in the order in which the
+    /// The records or the error of each partition that was read or has had a delivery, in the order in which the
     /// partitions were first added.
     outcomes: SmallVec<[(Slot, PartitionOutcome); 1]>,
     /// For each partition, the index of its entry in `outcomes`.
@@ -105,6 +105,7 @@ impl ResponseDraft {
 
     /// Resizes the reserved memory to what the gathered records really take.
     pub(super) fn fit_memory_to_records(&mut self, broker: &Broker) {
+        debug_assert_eq!(self.bytes, self.all_fetched().map(Fetched::bytes).sum::<usize>(), "the size of the draft");
         if broker.config.injected.keep_fetched_memory.is_on() {
             std::mem::forget(self.reserved_memory.clone());
         }

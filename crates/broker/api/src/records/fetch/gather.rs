@@ -1,22 +1,23 @@
-//! Gathers the records of one fetch. It reads the partitions that have no subscription (the *due* ones), takes the
-//! records that the shards have pushed for the others through the session's feed, and waits for more until it has
-//! enough.
+//! Gathers the records of one fetch. It reads the due partitions, takes the deliveries for the others from the session's
+//! feed, and waits for more until it has enough.
 //!
 //! *Invariants*: records are read once, and kept while the fetch waits, unless the log may have lost some meanwhile. No
-//! partition starves: due partitions get their room in the response first, and pushed records that do not fit make
-//! their partition due.
+//! partition starves: due partitions get their room in the response first, and a delivery that does not fit makes its
+//! partition due.
+//! *Not here*: what follows from a single partition's outcome (`decide`).
 
 use std::collections::BTreeSet;
 
 use futures_lite::future::or;
-use mesh::message::{Fetched, Isolation, Slot, SubscriptionId};
+use mesh::message::{Fetched, Slot, SubscriptionId};
 use model::PartitionId;
 
 use super::Terms;
+use super::decide::{self, NextFetch};
 use super::draft::{PartitionOutcome, ResponseDraft};
 use super::partitions::SessionPartitions;
 use super::session::FetchSession;
-use super::subscriptions::PushSubscriptions;
+use super::subscriptions::SessionSubscriptions;
 use crate::RequestContext;
 use crate::broker::Stopping;
 use crate::records::room;
@@ -26,7 +27,7 @@ pub(super) struct RecordGatherer<'a> {
     pub(super) context: &'a RequestContext,
     pub(super) terms: &'a Terms,
     pub(super) partitions: &'a mut SessionPartitions,
-    pub(super) subscriptions: &'a mut PushSubscriptions,
+    pub(super) subscriptions: &'a mut SessionSubscriptions,
     pub(super) draft: ResponseDraft,
     /// Under the read policy `safe`: the partitions whose replicas have confirmed that they are up to date. `None`
     /// until they have been asked.
@@ -42,8 +43,8 @@ pub(super) async fn gather(
     let FetchSession { partitions, subscriptions, .. } = session;
     if terms.is_safe {
         // Under the read policy `safe`, a replica must confirm that it is up to date for every fetch, even if it has no
-        // new records. So ask the shards for all partitions, instead of relying on pushed records.
-        partitions.mark_all_for_read();
+        // new records. So ask the shards for all partitions, instead of relying on deliveries.
+        partitions.mark_all_due();
     }
     subscriptions.feed.set_fetching(true);
     let mut gatherer = RecordGatherer {
@@ -65,7 +66,7 @@ pub(super) async fn gather(
     }
     gatherer.subscriptions.feed.set_fetching(false);
     gatherer.recheck_acls();
-    gatherer.mark_partitions_to_reread();
+    gatherer.plan_next_fetch();
     Ok((gatherer.draft, has_waited))
 }
 
@@ -74,15 +75,15 @@ impl RecordGatherer<'_> {
         if self.subscriptions.are_outdated(&self.terms.reader) {
             self.subscriptions.mark_up_to_date(&self.terms.reader);
             self.discard_draft();
-            self.partitions.mark_all_for_read();
+            self.partitions.mark_all_due();
         }
-        self.subscriptions.adjust_push_credit();
-        self.read_marked_partitions().await?;
-        self.take_pushed_records().await;
-        self.read_marked_partitions().await
+        self.subscriptions.adjust_credit();
+        self.read_due_partitions().await?;
+        self.take_deliveries().await;
+        self.read_due_partitions().await
     }
 
-    async fn take_pushed_records(&mut self) {
+    async fn take_deliveries(&mut self) {
         let RequestContext { broker, session, .. } = self.context;
         let report = self.subscriptions.feed.take_reports(|shard| session.affinity.on_call(shard)).await;
         if !report.deliveries.is_empty() {
@@ -90,25 +91,25 @@ impl RecordGatherer<'_> {
             let all = report.deliveries.iter().map(|(_, fetched)| fetched).chain(self.draft.all_fetched());
             self.draft.try_reserve_memory(broker, all.map(Fetched::held_bytes).sum());
             self.draft.preallocate_outcomes(report.deliveries.len());
-            report.deliveries.into_iter().for_each(|(id, fetched)| self.on_pushed_records(id, fetched));
+            report.deliveries.into_iter().for_each(|(id, fetched)| self.on_delivery(id, fetched));
             self.draft.fit_memory_to_records(broker);
         }
         for id in report.ended_subscriptions {
             if self.partitions.is_subscribed(id) {
-                self.partitions.mark_for_read(id.slot);
+                self.partitions.mark_due(id.slot);
             }
         }
     }
 
-    fn on_pushed_records(&mut self, id: SubscriptionId, fetched: Fetched) {
+    fn on_delivery(&mut self, id: SubscriptionId, fetched: Fetched) {
         if !self.partitions.is_subscribed(id) {
             return;
         }
-        match fetched.records.len() <= self.partition_bytes_left(id.slot)
-            && fetched.bytes() <= self.response_bytes_left()
+        if fetched.records.len() <= self.partition_bytes_left(id.slot) && fetched.bytes() <= self.response_bytes_left()
         {
-            true => self.append_outcome(id, Ok(fetched)),
-            false => self.partitions.mark_for_read(id.slot),
+            self.append_outcome(id, Ok(fetched));
+        } else {
+            self.partitions.mark_due(id.slot);
         }
     }
 
@@ -124,36 +125,38 @@ impl RecordGatherer<'_> {
     }
 
     /// Appends `outcome` to the partition's records in the unfinished response. The outcome is the result of a read, or
-    /// has records that a shard has pushed.
+    /// a delivery.
     pub(super) fn append_outcome(&mut self, id: SubscriptionId, outcome: PartitionOutcome) {
         let offset = self.partitions[id.slot].wanted.offset;
         let isolation = self.terms.reader.isolation;
         let earlier = self.draft.replace_outcome(id.slot, Ok(Fetched::unknown(offset))).and_then(Result::ok);
         let outcome = match (earlier.filter(|earlier| earlier.next_offset != offset), outcome) {
             (None, outcome) => outcome,
-            (Some(earlier), Ok(later)) if may_join_reads(offset, isolation, &earlier, &later) => {
+            (Some(earlier), Ok(later)) if decide::may_join_reads(isolation, &earlier, &later) => {
                 Ok(earlier.joined_with(later))
             }
-            (Some(_), _) => return self.partitions.mark_for_read(id.slot),
+            (Some(_), _) => return self.partitions.mark_due(id.slot),
         };
-        if let Some(fetched) = outcome.as_ref().ok().filter(|it| it.is_at_end(isolation)) {
-            self.partitions.on_subscribed(id, fetched.next_offset);
+        if let Ok(fetched) = &outcome {
+            debug_assert_eq!(fetched.first_offset, offset, "a partition's records begin at the client's offset");
+            if fetched.is_at_end(isolation) {
+                self.partitions.on_subscribed(id, fetched.next_offset);
+            }
         }
         self.draft.replace_outcome(id.slot, outcome);
     }
 
     pub(super) fn discard_draft(&mut self) {
-        std::mem::take(&mut self.draft).outcomes().iter().for_each(|(slot, _)| self.partitions.mark_for_read(*slot));
+        std::mem::take(&mut self.draft).outcomes().iter().for_each(|(slot, _)| self.partitions.mark_due(*slot));
     }
 
     /// How many more bytes of records the fetch must wait for; `None` if the fetch must be answered now.
     fn bytes_to_wait_for(&self) -> Option<usize> {
         let Terms { reader, bytes_min, bytes_max, deadline, .. } = self.terms;
-        let may_wait = |outcome: &PartitionOutcome| outcome.as_ref().is_ok_and(|it| it.is_at_end(reader.isolation));
         let bytes_to_wait_for = bytes_min.min(bytes_max).saturating_sub(self.draft.bytes());
         let waits = bytes_to_wait_for > 0
             && !self.partitions.is_empty()
-            && self.draft.outcomes().iter().all(|(_, outcome)| may_wait(outcome))
+            && self.draft.outcomes().iter().all(|(_, outcome)| decide::may_wait(outcome, reader.isolation))
             && self.context.broker.rt.now() < *deadline;
         waits.then_some(bytes_to_wait_for)
     }
@@ -169,39 +172,21 @@ impl RecordGatherer<'_> {
         room::unless_needed(self.context, self.draft.memory_permit().map(AsRef::as_ref), changed).await
     }
 
-    /// Marks the partitions that the next fetch must read from their shards, because it cannot rely on pushed records
-    /// for them. Partitions for which this response had no room are marked first, so that they are read first.
-    fn mark_partitions_to_reread(&mut self) {
+    /// Decides which partitions are due in the next fetch. Those for which this response had no room come first.
+    fn plan_next_fetch(&mut self) {
         let isolation = self.terms.reader.isolation;
-        let lacked_room = |outcome: &PartitionOutcome| {
-            outcome.as_ref().is_ok_and(|it| it.records.is_empty() && it.has_more(isolation))
-        };
-        let outcomes = self.draft.outcomes();
-        if !self.context.broker.config.injected.session_drops_unread.is_on() {
-            outcomes
-                .iter()
-                .filter(|(_, it)| lacked_room(it))
-                .for_each(|(slot, _)| self.partitions.mark_for_read(*slot));
+        let drops_unread = self.context.broker.config.injected.session_drops_unread.is_on();
+        for (slot, outcome) in self.draft.outcomes() {
+            if decide::next_fetch(outcome, isolation) == NextFetch::DueFirst && !drops_unread {
+                self.partitions.mark_due(*slot);
+            }
         }
-        for (slot, outcome) in outcomes.iter().filter(|(_, it)| !lacked_room(it)) {
-            match outcome {
-                Ok(fetched) if fetched.is_at_end(isolation) && !fetched.is_loading && !fetched.is_lagging_follower => {
-                    self.partitions.on_served_to_end(*slot);
-                }
-                Ok(_) | Err(_) => self.partitions.mark_for_read(*slot),
+        for (slot, outcome) in self.draft.outcomes() {
+            match decide::next_fetch(outcome, isolation) {
+                NextFetch::DueFirst => {}
+                NextFetch::Due => self.partitions.mark_due(*slot),
+                NextFetch::Subscribed => self.partitions.on_served_to_end(*slot),
             }
         }
     }
-}
-
-/// Whether the `earlier` read, which began at `offset`, may go into one response with `later`.
-///
-/// The joined records must answer the client's own offset, and must not have been deleted. If compaction has run
-/// between the two reads, the client could get a value without its tombstone, or an aborted transaction without its
-/// marker. That danger does not exist if `earlier` has no records.
-fn may_join_reads(offset: i64, isolation: Isolation, earlier: &Fetched, later: &Fetched) -> bool {
-    // Compaction cannot have removed records at the start of `later` in two cases: `later` began in the log's tail in
-    // memory, or it began at the end of what clients may read.
-    let is_uncompacted = later.begins_in_tail || later.end_offset(isolation) == earlier.next_offset;
-    !later.redirects() && later.log_start_offset <= offset && (is_uncompacted || earlier.records.is_empty())
 }

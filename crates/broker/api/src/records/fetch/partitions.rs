@@ -25,13 +25,13 @@ pub(super) struct SessionPartitions {
     entries: Slab<SessionPartition>,
     slots_by_topic: BTreeMap<Rc<TopicKey>, BTreeMap<i32, Slot>>,
     /// The partitions whose records must be requested from their shards, in the order in which they will be read.
-    slots_to_read: Slots,
+    due_slots: Slots,
     /// The partitions of the latest request, in its order. A partition that the request repeats is listed once, as in
     /// Kafka.
     in_latest_request: Vec<Slot>,
     /// The partitions for which the latest response had all records up to the end of the log.
     served_to_log_end: Slots,
-    /// The partitions whose shards must be told to stop pushing records to this session.
+    /// The partitions whose shards must be told to stop delivering records to this session.
     subscriptions_to_cancel: Vec<(ShardId, Slot)>,
     /// The size by which the session's memory is charged to the budget. It counts the most partitions that the session
     /// has ever had, because removing a partition frees no memory in these tables.
@@ -47,7 +47,7 @@ pub(super) struct SessionPartition {
     /// the next response includes the partition even if nothing has changed.
     pub(super) last_sent_offsets: Option<PartitionOffsets>,
     /// The shard from which the partition was last read, and the partition's id in that read. That shard may still be
-    /// pushing the partition's records, even if the session now ignores them.
+    /// delivering the partition's records, even if the session now ignores them.
     read_location: Option<(ShardId, PartitionId)>,
     state: ReadState,
     is_in_latest_request: bool,
@@ -64,12 +64,12 @@ pub(super) struct PartitionRequest {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ReadState {
-    /// The next fetch must ask the partition's shard for records, because that shard is not pushing records from the
+    /// The next fetch must ask the partition's shard for records, because that shard is not delivering records from the
     /// client's offset to this session.
     Due,
     /// The current fetch is reading the partition from its shard. Afterwards the state is `Due` or `Subscribed`.
     InFetch,
-    /// The partition's shard pushes the records from `next_offset` on to this session, so no fetch has to ask for them.
+    /// The partition's shard delivers the records from `next_offset` on to this session, so no fetch has to ask for them.
     Subscribed { read_number: u64, next_offset: i64 },
 }
 
@@ -132,7 +132,7 @@ impl PartitionRequest {
 }
 
 impl SessionPartition {
-    /// Whether the partition's shard pushes new records to this session, beginning exactly at the client's fetch
+    /// Whether the partition's shard delivers new records to this session, beginning exactly at the client's fetch
     /// offset.
     fn is_subscribed_at_fetch_offset(&self) -> bool {
         matches!(self.state, ReadState::Subscribed { next_offset, .. } if next_offset == self.wanted.offset)
@@ -172,7 +172,7 @@ impl SessionPartitions {
         topics.iter().filter(|topic| !topic.partitions.is_empty()).for_each(|topic| self.update_topic(topic));
         for slot in std::mem::take(&mut self.served_to_log_end) {
             if !self[slot].is_subscribed_at_fetch_offset() {
-                self.mark_for_read(slot);
+                self.mark_due(slot);
             }
         }
         self.charged_size.partitions =
@@ -211,7 +211,7 @@ impl SessionPartitions {
                 && (!entry.is_subscribed_at_fetch_offset() || wanted.needs_epoch_check_after(earlier))
             {
                 entry.state = ReadState::Due;
-                self.slots_to_read.push(slot);
+                self.due_slots.push(slot);
             }
         }
     }
@@ -223,8 +223,8 @@ impl SessionPartitions {
             let left_out = self.entries.iter().filter(|(_, entry)| !entry.is_in_latest_request);
             Slots::from_iter(left_out.map(|(number, _)| Slot(number))).into_iter().for_each(|slot| self.remove(slot));
         }
-        if self.has_slots_to_read() {
-            self.slots_to_read =
+        if self.has_due_slots() {
+            self.due_slots =
                 self.in_latest_request.iter().copied().filter(|slot| self[*slot].state == ReadState::Due).collect();
         }
     }
@@ -238,7 +238,7 @@ impl SessionPartitions {
                 }
             }
         }
-        self.slots_to_read.retain(|slot| self.entries.contains(slot.0));
+        self.due_slots.retain(|slot| self.entries.contains(slot.0));
         self.in_latest_request.retain(|slot| self.entries.contains(slot.0));
     }
 
@@ -263,32 +263,34 @@ impl SessionPartitions {
         left.is_some()
     }
 
-    /// Takes the partitions whose shards must stop pushing records to this session. The caller must tell those shards
+    /// Takes the partitions whose shards must stop delivering records to this session. The caller must tell those shards
     /// before the next read, because that read may use the same slots for other partitions.
     pub(super) fn take_subscriptions_to_cancel(&mut self) -> Vec<(ShardId, Slot)> {
         std::mem::take(&mut self.subscriptions_to_cancel)
     }
 
-    pub(super) fn has_slots_to_read(&self) -> bool {
-        !self.slots_to_read.is_empty()
+    pub(super) fn has_due_slots(&self) -> bool {
+        !self.due_slots.is_empty()
     }
 
-    /// Marks a partition as one whose records must be requested from its shard. Until that read, the session ignores
-    /// any records that the shard pushes for the partition.
-    pub(super) fn mark_for_read(&mut self, slot: Slot) {
+    /// Until the partition is read, the session ignores its deliveries.
+    pub(super) fn mark_due(&mut self, slot: Slot) {
         if std::mem::replace(&mut self[slot].state, ReadState::Due) != ReadState::Due {
-            self.slots_to_read.push(slot);
+            self.due_slots.push(slot);
         }
     }
 
-    pub(super) fn mark_all_for_read(&mut self) {
+    pub(super) fn mark_all_due(&mut self) {
         let all = self.in_latest_request.iter().chain(self.slots_by_topic.values().flat_map(BTreeMap::values));
-        Slots::from_iter(all.copied()).into_iter().for_each(|slot| self.mark_for_read(slot));
+        Slots::from_iter(all.copied()).into_iter().for_each(|slot| self.mark_due(slot));
     }
 
-    pub(super) fn take_slots_to_read(&mut self) -> Slots {
-        self.slots_to_read.iter().for_each(|slot| self.entries[slot.0].state = ReadState::InFetch);
-        std::mem::take(&mut self.slots_to_read)
+    pub(super) fn take_due_slots(&mut self) -> Slots {
+        for slot in &self.due_slots {
+            let before = std::mem::replace(&mut self.entries[slot.0].state, ReadState::InFetch);
+            debug_assert!(before == ReadState::Due, "the list has only due partitions, and each only once");
+        }
+        std::mem::take(&mut self.due_slots)
     }
 
     pub(super) fn is_subscribed(&self, id: SubscriptionId) -> bool {
@@ -320,5 +322,29 @@ impl Index<Slot> for SessionPartitions {
 impl IndexMut<Slot> for SessionPartitions {
     fn index_mut(&mut self, slot: Slot) -> &mut SessionPartition {
         &mut self.entries[slot.0]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_checks_each_leader_epoch_that_it_has_not_seen_at_this_offset() {
+        let request = |offset, current: i32, last_fetched: i32| PartitionRequest {
+            offset,
+            bytes_max: 100,
+            current_leader_epoch: epoch(current),
+            last_fetched_epoch: epoch(last_fetched),
+        };
+        for (case, earlier, later, expected) in [
+            ("the same request", request(5, 2, 1), request(5, 2, 1), false),
+            ("a new offset without a last epoch", request(5, 2, -1), request(9, 2, -1), false),
+            ("a new offset with a last epoch", request(5, 2, 1), request(9, 2, 1), true),
+            ("a new last epoch", request(5, 2, 1), request(5, 2, 2), true),
+            ("a new leader epoch", request(5, 2, -1), request(5, 3, -1), true),
+        ] {
+            assert_eq!(later.needs_epoch_check_after(earlier), expected, "{case}");
+        }
     }
 }

@@ -3,7 +3,9 @@
 
 use auth::acl::Operation;
 use kafka_protocol::ResponseError;
-use mesh::message::{ConfirmReads, Core, FetchOutcome, FetchPart, Fetched, ShardFetch, Slot, SubscriptionId, Unread};
+use mesh::message::{
+    ConfirmReads, Core, FetchOutcome, FetchPart, Fetched, Obstacle, ShardFetch, Slot, SubscriptionId, Unread,
+};
 use model::{PartitionId, ShardId};
 use smallvec::SmallVec;
 
@@ -29,8 +31,8 @@ type ReadTargets = SmallVec<[ReadTarget; 1]>;
 type ShardCallTargets<'a> = SmallVec<[&'a ReadTarget; 4]>;
 
 impl RecordGatherer<'_> {
-    pub(super) async fn read_marked_partitions(&mut self) -> Result<(), Stopping> {
-        while self.partitions.has_slots_to_read() {
+    pub(super) async fn read_due_partitions(&mut self) -> Result<(), Stopping> {
+        while self.partitions.has_due_slots() {
             // Boxed, so that a fetch that only waits has a small future.
             Box::pin(self.read_within_memory()).await?;
         }
@@ -57,7 +59,7 @@ impl RecordGatherer<'_> {
 
     /// If the read must be repeated with more memory, returns the bytes that it needs.
     fn memory_needed_for_reread(&self) -> Option<usize> {
-        let withheld = self.draft.all_fetched().find_map(|fetched| fetched.withheld_bytes);
+        let withheld = self.draft.all_fetched().find_map(Fetched::withheld_bytes);
         let lags = || self.draft.all_fetched().any(|fetched| fetched.has_more(self.terms.reader.isolation));
         let lacks = withheld.is_some() || self.draft.memory_permit().is_none() && lags();
         lacks.then(|| withheld.unwrap_or(0).max(limits::SMALL_AMOUNT_BYTES_MAX))
@@ -67,7 +69,7 @@ impl RecordGatherer<'_> {
     /// response. A partition that is unknown or not authorized gets its error there, and is not returned.
     async fn take_read_targets(&mut self) -> Result<ReadTargets, Stopping> {
         let broker = &self.context.broker;
-        let due = self.partitions.take_slots_to_read();
+        let due = self.partitions.take_due_slots();
         broker.metrics.fetch_partitions.add(due.len() as u64);
         self.draft.preallocate_outcomes(due.len());
         let mut targets = ReadTargets::with_capacity(due.len());
@@ -141,7 +143,9 @@ impl RecordGatherer<'_> {
         if self.context.broker.security.watches_requests() && self.subscriptions.are_outdated(&self.terms.reader) {
             let slots = Slots::from_iter(self.draft.outcomes().iter().map(|(slot, _)| *slot));
             for (slot, found) in slots.iter().zip(self.resolve_and_authorize(&slots)) {
-                found.err().into_iter().for_each(|failure| self.refuse(*slot, failure));
+                if let Err(failure) = found {
+                    self.refuse(*slot, failure);
+                }
             }
         }
     }
@@ -157,8 +161,10 @@ impl RecordGatherer<'_> {
                 all.iter().map(|it| Wanted { bytes_max: 0, unread: Unread::InMemory { bytes: 0 }, ..*it });
             self.ask_shards(targets, without_room, None).await?;
             all.retain(|wanted| {
-                let unread = self.draft.fetched(targets[wanted.index].slot).and_then(|fetched| fetched.unread);
-                unread.map(|unread| wanted.unread = unread).is_some()
+                let obstacle = self.draft.fetched(targets[wanted.index].slot).and_then(|fetched| fetched.obstacle);
+                let Some(Obstacle::NoRoom(unread)) = obstacle else { return false };
+                wanted.unread = unread;
+                true
             });
         }
         let mut waiting = &all[..];
@@ -169,7 +175,7 @@ impl RecordGatherer<'_> {
             self.ask_shards(targets, wave.iter().copied(), first_batch_bytes_max).await?;
             let Some(first) = self.draft.fetched(targets[wave[0].index].slot) else { continue };
             let is_cut = first.has_more(self.terms.reader.isolation) && wave[0].bytes_max == left;
-            if first.withheld_bytes.is_some() || is_cut && self.draft.bytes() > 0 {
+            if first.withheld_bytes().is_some() || is_cut && self.draft.bytes() > 0 {
                 break;
             }
         }
@@ -229,7 +235,7 @@ impl RecordGatherer<'_> {
 
     fn append_outcomes(&mut self, asked: &[&ReadTarget], read_number: u64, outcomes: Vec<FetchOutcome>) {
         for (ReadTarget { slot, part, .. }, outcome) in asked.iter().zip(outcomes) {
-            let outcome = outcome.map_err(|error| PartitionFailure::Unread(part.partition, error));
+            let outcome = outcome.map_err(|error| PartitionFailure::ReadFailed(part.partition, error));
             self.append_outcome(SubscriptionId { slot: *slot, read_number }, outcome);
         }
     }

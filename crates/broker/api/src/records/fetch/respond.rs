@@ -89,7 +89,7 @@ fn error_content(
 ) -> PartitionContent<'static> {
     let code = match failure {
         PartitionFailure::Refused(code) => code,
-        PartitionFailure::Unread(_, error) => context.header.code(&error),
+        PartitionFailure::ReadFailed(_, error) => context.header.code(&error),
     };
     context.broker.metrics.error(code);
     // Do not name the leader of a deleted topic that is only kept for undeletion. The client would apply that topic's
@@ -97,10 +97,10 @@ fn error_content(
     let listed = |id: model::PartitionId| image.listed_topic(id.topic_id)?.partition(id.partition);
     let hint = match failure {
         _ if context.header.version < LEADER_HINTS_SINCE => None,
-        PartitionFailure::Unread(id, FetchError::NotLeader) => listed(id).and_then(|it| hints.elsewhere(it)),
+        PartitionFailure::ReadFailed(id, FetchError::NotLeader) => listed(id).and_then(|it| hints.elsewhere(it)),
         // Name the leader even if it is this broker, because the client must learn the newer leader epoch.
-        PartitionFailure::Unread(id, FetchError::FencedLeaderEpoch) => listed(id).and_then(|it| hints.anywhere(it)),
-        PartitionFailure::Unread(..) | PartitionFailure::Refused(_) => None,
+        PartitionFailure::ReadFailed(id, FetchError::FencedLeaderEpoch) => listed(id).and_then(|it| hints.anywhere(it)),
+        PartitionFailure::ReadFailed(..) | PartitionFailure::Refused(_) => None,
     };
     let named = |(leader, epoch)| LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch);
     PartitionContent::Failed(code, hint.map(named).unwrap_or_default())

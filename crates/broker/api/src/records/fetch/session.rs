@@ -25,7 +25,7 @@ use kafka_protocol::messages::fetch_request::FetchTopic;
 use model::injected::InjectedFaults;
 
 use super::partitions::{SessionPartitions, SessionSize};
-use super::subscriptions::PushSubscriptions;
+use super::subscriptions::SessionSubscriptions;
 use crate::RequestContext;
 use crate::broker::{Broker, SessionKind, SessionMemory};
 use crate::wire::frame::TOPIC_IDS_SINCE;
@@ -47,7 +47,7 @@ pub(super) struct FetchSession {
     epoch: i32,
     uses_topic_ids: bool,
     pub(super) partitions: SessionPartitions,
-    pub(super) subscriptions: PushSubscriptions,
+    pub(super) subscriptions: SessionSubscriptions,
     /// The memory that is reserved for the session. `None` if the session has no reservation, in which case it is
     /// dropped after the current fetch.
     memory: Option<SessionMemory>,
@@ -145,7 +145,7 @@ impl ConnectionFetchSessions {
 
 impl FetchSession {
     fn new(broker: &Rc<Broker>, id: i32, uses_topic_ids: bool, memory: Option<SessionMemory>) -> Box<FetchSession> {
-        let subscriptions = PushSubscriptions::new(broker.clone());
+        let subscriptions = SessionSubscriptions::new(broker.clone());
         Box::new(FetchSession {
             id,
             epoch: FIRST_EPOCH,

@@ -40,8 +40,8 @@ impl FetchStreak {
         self.length.get() >= LENGTH_MIN
     }
 
-    /// A fetch is answered with pushed records. `next_records` resolves when there are enough for another like it.
-    pub(super) fn on_pushed_response(&self, has_waited: bool, next_records: Arrival, now: Monotonic) {
+    /// A fetch is answered with deliveries. `next_records` resolves when there are enough for another like it.
+    pub(super) fn on_delivered_response(&self, has_waited: bool, next_records: Arrival, now: Monotonic) {
         let is_soon = self.last_response.replace(Some(now)).is_some_and(|last| now.since(last) <= GAP_MAX);
         let is_allowed = self.banned_until.get().is_none_or(|until| now >= until);
         // While the streak is on, fetches wait in the socket.
@@ -70,7 +70,7 @@ impl FetchStreak {
         self.length.set(0);
     }
 
-    /// Waits until shards have pushed records for the next fetch. Returns at once if the streak has ended.
+    /// Waits until shards have delivered records for the next fetch. Returns at once if the streak has ended.
     pub(crate) async fn until_next_records(&self) {
         if let Some(arrival) = self.next_records.take().filter(|_| self.is_on()) {
             arrival.await;
@@ -91,7 +91,7 @@ mod tests {
         let (streak, feed, mut now) = (FetchStreak::default(), Feed::new(Subscriber(ShardId(0), 1)), Monotonic(0));
         let respond = |&(gap_ms, has_waited): &(u64, bool)| {
             now = now.after(Duration::from_millis(gap_ms));
-            streak.on_pushed_response(has_waited, feed.until_bytes_arrive(1), now);
+            streak.on_delivered_response(has_waited, feed.until_bytes_arrive(1), now);
             if streak.is_on() { '+' } else { '-' }
         };
         responses.iter().map(respond).collect()
@@ -109,7 +109,7 @@ mod tests {
         let (streak, feed) = (FetchStreak::default(), Feed::new(Subscriber(ShardId(0), 1)));
         let at = |ms| Monotonic(0).after(Duration::from_millis(ms));
         let is_on_after_responses_from = |ms: u64| {
-            (ms..ms + 10).for_each(|ms| streak.on_pushed_response(true, feed.until_bytes_arrive(1), at(ms)));
+            (ms..ms + 10).for_each(|ms| streak.on_delivered_response(true, feed.until_bytes_arrive(1), at(ms)));
             streak.is_on()
         };
         streak.on_other_request(at(0));

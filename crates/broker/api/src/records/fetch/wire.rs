@@ -5,7 +5,7 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
-use mesh::message::Fetched;
+use mesh::message::{Fetched, Obstacle};
 use uuid::Uuid;
 
 use crate::wire::error::{self, Code};
@@ -83,7 +83,7 @@ pub(super) fn write(
         writer.length(of_topic.len());
         for ResponsePartition { index, content, .. } in of_topic {
             match content {
-                PartitionContent::Fetched(fetched) if fetched.diverging.is_none() => {
+                PartitionContent::Fetched(fetched) if !matches!(fetched.obstacle, Some(Obstacle::Diverged { .. })) => {
                     write_records(&mut writer, *index, fetched)
                 }
                 PartitionContent::Unchanged(offsets) => {
@@ -115,11 +115,15 @@ fn write_records(writer: &mut FrameWriter, index: i32, fetched: &Fetched) {
         writer.end_struct();
     }
     if writer.version >= 11 {
-        writer.out.put_i32(fetched.preferred_replica.map_or(-1, |broker| broker.0));
+        writer.out.put_i32(preferred_replica_id(fetched));
     }
     writer.length(fetched.records.len());
     fetched.records.pieces().iter().for_each(|piece| writer.piece(piece));
     writer.end_struct();
+}
+
+fn preferred_replica_id(fetched: &Fetched) -> i32 {
+    if let Some(Obstacle::PreferredReplica(broker)) = fetched.obstacle { broker.0 } else { -1 }
 }
 
 fn to_partition_data(index: i32, content: &PartitionContent<'_>) -> PartitionData {
@@ -133,18 +137,22 @@ fn to_partition_data(index: i32, content: &PartitionContent<'_>) -> PartitionDat
             .with_producer_id(aborted.producer_id.0.into())
             .with_first_offset(aborted.first_offset)
     });
-    let diverging =
-        fetched.diverging.map(|(epoch, end)| EpochEndOffset::default().with_epoch(epoch.0).with_end_offset(end));
+    let diverging = match fetched.obstacle {
+        Some(Obstacle::Diverged { leader_epoch, end_offset }) => {
+            EpochEndOffset::default().with_epoch(leader_epoch.0).with_end_offset(end_offset)
+        }
+        _ => EpochEndOffset::default(),
+    };
     PartitionData::default()
         .with_partition_index(index)
         .with_error_code(code)
         .with_high_watermark(fetched.high_watermark)
         .with_last_stable_offset(fetched.last_stable_offset)
         .with_log_start_offset(fetched.log_start_offset)
-        .with_diverging_epoch(diverging.unwrap_or_default())
+        .with_diverging_epoch(diverging)
         .with_current_leader(leader.cloned().unwrap_or_default())
         .with_aborted_transactions(Some(aborted.collect()))
-        .with_preferred_read_replica(fetched.preferred_replica.map_or(-1, |broker| broker.0).into())
+        .with_preferred_read_replica(preferred_replica_id(fetched).into())
         // "No records" is an empty field, because librdkafka and other clients do not accept null.
         .with_records(Some(fetched.records.joined()))
 }
@@ -176,7 +184,8 @@ mod tests {
                 aborted: vec![storage::log::Aborted { producer_id: ProducerId(5), first_offset }; aborts],
                 ..Fetched::unknown(0)
             };
-            let empty = Fetched { preferred_replica: (version >= 11).then_some(BrokerId(2)), ..Fetched::unknown(0) };
+            let obstacle = (version >= 11).then_some(Obstacle::PreferredReplica(BrokerId(2)));
+            let empty = Fetched { obstacle, ..Fetched::unknown(0) };
             let content = |kind: i32| match kind {
                 0 => PartitionContent::Unchanged(PartitionOffsets::of(&full)),
                 1 => PartitionContent::Fetched(&full),

@@ -29,6 +29,7 @@ impl CallKey {
 
     /// The ticket for the call's part with this index.
     pub(super) fn ticket(self, index: usize) -> ProduceTicket {
+        debug_assert!(index < 1 << PART_INDEX_BITS, "part {index} would name another call");
         ProduceTicket((self.0 << PART_INDEX_BITS | index) as u64)
     }
 }
@@ -152,6 +153,7 @@ impl PendingCalls {
                 self.cx.metrics.stage_total(now.since(received_at));
             }
             self.calls_expecting_no_batch.update(|count| count - usize::from(!expects_next_batch));
+            debug_assert!(self.calls_expecting_no_batch.get() <= calls.len(), "the counter has only unanswered calls");
             if counts_in_produce_latency && outcomes.iter().flatten().any(Result::is_ok) {
                 self.cx.metrics.stage_acks(now.since(appended_at.unwrap_or(now)));
             }

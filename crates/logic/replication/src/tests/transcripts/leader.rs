@@ -32,7 +32,7 @@ use model::{
 };
 
 use super::{Input, ReplicaInput, offsets};
-use crate::FetchTicket;
+use crate::WatchTicket;
 use crate::isr::{AssignedReplica, Assignment};
 use crate::leader::Leadership;
 use crate::offsets::{FlushedEndOffset, LogEndOffset, LogStartOffset};
@@ -290,8 +290,8 @@ impl Stage {
             "flush" => leader.on_flushed(FlushedEndOffset(input.number(0)), fx),
             "trim" => leader.on_trimmed(LogStartOffset(input.number(0)), fx),
             "resign" => leader.on_resigned(reason(input.word(0)), fx),
-            "park" => leader.on_fetch_parked(FetchTicket(input.number(0) as u64)),
-            "leave" => leader.on_fetch_left(FetchTicket(input.number(0) as u64)),
+            "park" => leader.on_watch_begun(WatchTicket(input.number(0) as u64)),
+            "leave" => leader.on_watch_ended(WatchTicket(input.number(0) as u64)),
             verb => panic!("what is {verb}?"),
         }
         String::new()
