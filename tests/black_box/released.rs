@@ -1,24 +1,31 @@
 //! The broker opens data directories written by earlier releases without losing any data.
 //!
-//! Owns: `released/`, with two archives for each release: one from a broker with two shards, and one from a cluster of
-//! three brokers. The brokers were killed, so the archives contain open segments and a journal.
+//! Owns: `released/`, with two archives for each of [`RELEASES`]: one from a broker with two shards, and one from a
+//! cluster of three brokers. The brokers were killed, so the archives contain open segments and a journal.
 //! Invariants: an archive is never replaced. A release that changes a format gets its own archives.
+//! Not here: what the later formats have added (`features`), which only the single brokers hold.
 //!
-//! `CHRONIK_TEST_SERVER=BINARY CHRONIK_TEST_RELEASE=ITS_COMMIT cargo test --test black_box released` first writes the
-//! archives of a release with its binary.
+//! `CHRONIK_TEST_SERVER=BINARY CHRONIK_TEST_RELEASE=ITS_COMMIT cargo test --test black_box released` writes the
+//! archives of a release with its binary, and checks them with the same binary.
 
-use std::fs::{self, File};
+mod features;
+
+use std::collections::BTreeSet;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use futures_lite::future::block_on;
 use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::error::KafkaError;
+use rdkafka::{Message, Offset, TopicPartitionList};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::{
-    Record, admin, admin_options, at_offset, config, create_topic, delete_topic, offsets, produce, read,
+    Record, admin, admin_options, at_offset, config, create_topic, delete_topic, offsets, produce, read, reader_of,
 };
 use crate::support::temporary_folder;
 use crate::support::wire::batch;
@@ -28,46 +35,69 @@ const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const WIDE: i32 = 32;
 const TRIMMED: i64 = 37;
 
+/// The commit of a release, and the version of the format that it writes.
+type Release = (&'static str, u32);
+
+const RELEASES: [Release; 5] = [("57d6c99", 1), ("1bf4e3d", 2), ("aa947a46", 3), ("64c10a14", 4), ("06ce6cb8", 5)];
+
 #[test]
 fn the_current_broker_reads_all_data_of_released_brokers() {
-    if let Ok(release) = std::env::var("CHRONIK_TEST_RELEASE") {
-        write_archive(&release, "one", |folder| {
-            let mut broker = alone(folder);
-            broker.launch();
-            fill(&broker.bootstrap(), &[&broker]);
-            broker.kill();
-        });
-    }
-    for archive in archives("one") {
-        let folder = unpack(&archive);
-        let mut broker = alone(folder.path());
+    for_each_release(|(commit, format), is_new| {
+        if is_new {
+            write_archive(commit, "one", |folder| {
+                features::prepare(folder, format);
+                let mut broker = alone(folder, format);
+                broker.launch();
+                features::fill(&broker, format);
+                fill(&broker.bootstrap(), &[&broker]);
+                broker.kill();
+            });
+        }
+        let folder = unpack(commit, "one");
+        let mut broker = alone(folder.path(), format);
         // The second start opens the files that the current broker has written.
         for _ in 0..2 {
             broker.launch();
             check(&broker.bootstrap());
+            features::check(&broker, format);
             broker.kill();
         }
-    }
+    });
 }
 
 #[test]
 fn the_current_cluster_reads_all_data_of_released_clusters() {
-    if let Ok(release) = std::env::var("CHRONIK_TEST_RELEASE") {
-        write_archive(&release, "three", |folder| {
-            let mut cluster = three(folder).started();
-            fill(&cluster.bootstrap(), &NODES.map(|node| &cluster[node]));
-            cluster.kill(&NODES);
-        });
-    }
-    for archive in archives("three") {
-        let folder = unpack(&archive);
+    for_each_release(|(commit, _), is_new| {
+        if is_new {
+            write_archive(commit, "three", |folder| {
+                let mut cluster = three(folder).started();
+                fill(&cluster.bootstrap(), &NODES.map(|node| &cluster[node]));
+                cluster.kill(&NODES);
+            });
+        }
+        let folder = unpack(commit, "three");
         let mut cluster = three(folder.path());
         for _ in 0..2 {
             cluster.launch(&NODES);
             check(&cluster.bootstrap());
             cluster.kill(&NODES);
         }
+    });
+}
+
+/// Calls `test` for all releases at once, because it mostly waits. With `CHRONIK_TEST_RELEASE` it calls `test` only for
+/// that release, and tells it that the archive is new.
+fn for_each_release(test: impl Fn(Release, bool) + Sync) {
+    if let Ok(commit) = std::env::var("CHRONIK_TEST_RELEASE") {
+        return test(RELEASES.into_iter().find(|it| it.0 == commit).expect("the release is in the table"), true);
     }
+    let test = &test;
+    std::thread::scope(|scope| {
+        for release in RELEASES {
+            let thread = std::thread::Builder::new().name(format!("release {}", release.0));
+            thread.spawn_scoped(scope, move || test(release, false)).expect("a thread");
+        }
+    });
 }
 
 /// Turns retention off: the records are years old, and would be deleted half a minute after the start.
@@ -76,8 +106,8 @@ fn options() -> Options {
 }
 
 /// A broker with its data in `folder`.
-fn alone(folder: &Path) -> Broker {
-    Broker::new(options().shards(2).data_dir(folder.join("data")))
+fn alone(folder: &Path, format: u32) -> Broker {
+    Broker::new(features::enable(options(), folder, format).shards(2).data_dir(folder.join("data")))
 }
 
 /// A cluster of three brokers with their data in `folder`.
@@ -85,9 +115,8 @@ fn three(folder: &Path) -> Cluster {
     Cluster::in_folders(&NODES.map(|node| folder.join(node.to_string())), &options())
 }
 
-/// Creates a topic for each feature that data directories of the first release can contain; it had neither groups nor
-/// compaction. The brokers must be killed immediately afterwards, before they write the records of their journals to
-/// the logs.
+/// Creates a topic for each feature of the first format. The brokers must be killed immediately afterwards, before they
+/// write the records of their journals to the logs.
 fn fill(bootstrap: &str, brokers: &[&Broker]) {
     create_topic(bootstrap, "codecs", 5, &[("max.message.bytes", "2000000")]);
     for (partition, codec) in (0..).zip(CODECS) {
@@ -124,14 +153,33 @@ fn check(bootstrap: &str) {
     }
     assert_holds(bootstrap, "segments", 0, 0, &of_segments());
     assert_holds(bootstrap, "trimmed", 0, TRIMMED, &numbered(100)[TRIMMED as usize..]);
-    for partition in 0..WIDE {
-        assert_eq!(offsets(bootstrap, "wide", partition), (0, 3), "wide-{partition}");
-        let values = read(bootstrap, "wide", partition, 0, 3).into_iter().map(|record| record.value);
-        assert!(values.eq(["0", "1", "2"].map(|value| Some(value.into()))), "wide-{partition} is as it was written");
-    }
+    assert_eq!(read_wide(bootstrap), vec![["0", "1", "2"]; WIDE as usize]);
     let client: BaseConsumer = config(bootstrap).create().expect("the settings are valid");
     let known = client.fetch_metadata(None, LIMIT).expect("the broker answers");
     assert!(known.topics().iter().all(|topic| topic.name() != "deleted"), "a deleted topic stays deleted");
+}
+
+/// The values of each partition. One consumer reads them all, because a client costs more than its records.
+fn read_wide(bootstrap: &str) -> Vec<Vec<String>> {
+    let mut assignment = TopicPartitionList::new();
+    assignment.add_partition_range("wide", 0, WIDE - 1);
+    assignment.set_all_offsets(Offset::Offset(0)).expect("an offset that is not negative");
+    let consumer = reader_of(bootstrap, &assignment, &[("enable.partition.eof", "true")]);
+    let mut values = vec![Vec::new(); WIDE as usize];
+    let mut unfinished = BTreeSet::from_iter(0..WIDE);
+    let begun = Instant::now();
+    while !unfinished.is_empty() {
+        match consumer.poll(LIMIT) {
+            Some(Ok(record)) => {
+                let of_partition = &mut values[record.partition() as usize];
+                assert_eq!(record.offset(), of_partition.len() as i64, "wide-{}", record.partition());
+                of_partition.push(String::from_utf8_lossy(record.payload().expect("a value")).into_owned());
+            }
+            Some(Err(KafkaError::PartitionEOF(partition))) => _ = unfinished.remove(&partition),
+            other => assert!(begun.elapsed() < LIMIT, "partitions {unfinished:?}: {other:?}"),
+        }
+    }
+    values
 }
 
 /// Asserts that a partition holds these records, from this offset on, and no others.
@@ -163,37 +211,29 @@ fn numbered(count: i64) -> Vec<Record> {
     (0..count).map(numbered).collect()
 }
 
-fn archive_dir() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/released")
+fn archive(commit: &str, kind: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/black_box/released/{commit}-{kind}.tar.zst"))
 }
 
-/// Returns every release's archive of the given `kind`.
-fn archives(kind: &str) -> Vec<PathBuf> {
-    let listed = fs::read_dir(archive_dir()).expect("there are archives");
-    let mut archives: Vec<PathBuf> = listed.map(|entry| entry.expect("it can be listed").path()).collect();
-    archives.retain(|path| path.to_string_lossy().ends_with(&format!("-{kind}.tar.zst")));
-    assert!(!archives.is_empty(), "there is one for each release");
-    archives
-}
-
-fn unpack(archive: &Path) -> tempfile::TempDir {
+fn unpack(commit: &str, kind: &str) -> tempfile::TempDir {
+    let archive = File::open(archive(commit, kind)).expect("each release has an archive of each kind");
     let folder = temporary_folder("test-");
     let mut tar = Command::new("tar").arg("-xC").arg(folder.path()).stdin(Stdio::piped()).spawn().expect("tar runs");
     let input = tar.stdin.take().expect("it is piped");
-    zstd::stream::copy_decode(File::open(archive).expect("it was listed"), input).expect("tar reads the archive");
+    zstd::stream::copy_decode(archive, input).expect("tar reads the archive");
     assert!(tar.wait().expect("our own child").success());
     folder
 }
 
 /// Calls `fill` with a new folder, and packs the folder into an archive.
-fn write_archive(release: &str, kind: &str, fill: impl FnOnce(&Path)) {
+fn write_archive(commit: &str, kind: &str, fill: impl FnOnce(&Path)) {
     let folder = temporary_folder("test-");
     fill(folder.path());
     // `-S` leaves out the holes of files: most of the preallocated space was never written.
     let mut tar = Command::new("tar");
     let mut tar = tar.arg("-cSC").arg(folder.path()).arg(".").stdout(Stdio::piped()).spawn().expect("tar runs");
     let output = tar.stdout.take().expect("it is piped");
-    let archive = File::create_new(archive_dir().join(format!("{release}-{kind}.tar.zst"))).expect("there is none yet");
+    let archive = File::create_new(archive(commit, kind)).expect("there is none yet");
     zstd::stream::copy_encode(output, archive, 19).expect("tar writes the archive");
     assert!(tar.wait().expect("our own child").success());
 }
