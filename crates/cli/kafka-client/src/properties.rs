@@ -5,7 +5,7 @@
 //!
 //! *Invariants*: no error quotes the file, because any line may hold a password.
 
-use crate::encoding::decode;
+use crate::encoding::{decode_exactly, without_invisible};
 
 /// The names, or their beginnings, that only librdkafka has.
 const LITERAL: [&str; 6] =
@@ -13,7 +13,7 @@ const LITERAL: [&str; 6] =
 
 /// The names and values, in the order of the file.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
-    let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    let text = decode_exactly(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
     let mut lines = text.lines().map(str::trim_start).zip(1..);
     let mut pairs = Vec::new();
     while let Some((line, number)) = lines.next() {
@@ -21,16 +21,18 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
             continue;
         }
         let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+        // A value keeps its invisible characters, because it may be a password.
+        let name = without_invisible(name).trim().to_owned();
         let rest = rest.trim_start();
         let mut value = rest.strip_prefix(['=', ':']).unwrap_or(rest).to_owned();
-        if !is_literal(name) {
+        if !is_literal(&name) {
             while value.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
                 value.pop();
                 value += lines.next().map_or("", |(line, _)| line);
             }
             value = unescape(&value).ok_or_else(|| format!("line {number} has a \\u without four hex digits"))?;
         }
-        pairs.push((name.to_owned(), value.trim().to_owned()));
+        pairs.push((name, value.trim().to_owned()));
     }
     Ok(pairs)
 }
@@ -95,5 +97,6 @@ mod tests {
             assert_eq!(values(bytes), ["a|ä"]);
         }
         assert_eq!(values("\u{200b}a\u{a0}=\u{a0}1".as_bytes()), ["a|1"], "as pasted from a web page");
+        assert_eq!(values("a=1\u{a0}2\u{200b}".as_bytes()), ["a|1\u{a0}2\u{200b}"], "a password stays as it is");
     }
 }
