@@ -218,13 +218,18 @@ impl Known {
 
     /// Visits every producer, so only a change that does the same calls it.
     fn assert_totals(&self) {
-        let producers = || self.producers.iter().map(|(_, producer)| producer);
-        debug_assert_eq!(self.bytes, producers().map(Producer::bytes).sum::<usize>(), "the memory of the producers");
-        debug_assert_eq!(
-            self.transactions.as_ref().map_or(0, |transactions| transactions.open.len()),
-            producers().filter_map(Producer::open_since).count(),
-            "the index has the open transactions of the producers"
-        );
+        let bytes = || self.producers.values().map(Producer::bytes).sum::<usize>();
+        debug_assert_eq!(self.bytes, bytes(), "the memory of the producers");
+        debug_assert!(self.lists_open_transactions(), "{self:?}");
+    }
+
+    /// Whether the index of open transactions has exactly those of the producers.
+    fn lists_open_transactions(&self) -> bool {
+        let open = self.producers.iter().filter_map(|(id, producer)| Some((producer.open_since()?, *id)));
+        let mut open = Vec::from_iter(open);
+        open.sort_unstable();
+        let listed = self.transactions.iter().flat_map(|transactions| &transactions.open);
+        listed.map(|(first_offset, id)| (*first_offset, *id)).eq(open)
     }
 }
 

@@ -224,6 +224,9 @@ impl Known {
         if !reader.0.is_empty() {
             return Err(SnapshotError::Length);
         }
+        if !known.lists_open_transactions() {
+            return Err(SnapshotError::Content);
+        }
         known.clock = Clock::at(known.producers.values().map(|producer| producer.last_written_ms).max().unwrap_or(0));
         Ok(known)
     }

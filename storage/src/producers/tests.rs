@@ -460,6 +460,15 @@ fn the_snapshot_has_these_bytes() {
 }
 
 #[test]
+fn a_snapshot_with_two_transactions_at_one_offset_is_refused() {
+    let restore = |second_offset| {
+        let open = [of(1, 0, 0, 1, 4), of(2, 0, 0, 1, second_offset)].map(in_transaction);
+        ProducerTable::from_bytes(&table(&open).to_bytes()).map(|table| table.open_transactions())
+    };
+    assert_eq!([restore(5), restore(4)], [Ok(2), Err(SnapshotError::Content)]);
+}
+
+#[test]
 fn a_snapshot_that_is_cut_flipped_or_of_another_version_is_refused() {
     let bytes = table(&[of(2, 1, 0, 1, 4), of(2, 1, 1, 3, 5), of(1, 0, 9, 1, 8)]).to_bytes();
     for cut in 0..bytes.len() {

@@ -1,7 +1,7 @@
 //! Bugs that tests can switch on, to prove that the simulator finds them.
 //!
-//! *Which core*: any. *Invariants*: no setting turns them on. A build without debug assertions, as every shipped program
-//! is, has neither the switches nor the code behind them.
+//! *Which core*: any. *Invariants*: no setting turns them on. A build without debug assertions, as every shipped
+//! program is, has neither the switches nor the code behind them.
 //! *Why* in the product itself: only a broker with a real fault shows whether the simulator's checkers notice it.
 
 use std::fmt;

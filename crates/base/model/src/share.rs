@@ -59,6 +59,13 @@ impl Progress {
         self.lineage.first().map(|latest| latest.leader_epoch)
     }
 
+    /// Whether the unfinished ranges are in order, not empty, and between the start and the end.
+    pub fn has_ordered_ranges(&self) -> bool {
+        let bounds = self.unfinished.iter().flat_map(|range| [range.offsets.start, range.offsets.end]);
+        self.unfinished.iter().all(|range| !range.offsets.is_empty())
+            && [self.start_offset].into_iter().chain(bounds).chain([self.end_offset]).is_sorted()
+    }
+
     /// How many of the log's offsets are not finished.
     pub fn lag(&self, log: Range<i64>) -> i64 {
         let within = |offsets: &Range<i64>| (offsets.end.min(log.end) - offsets.start.max(log.start)).max(0);

@@ -142,6 +142,17 @@ fn a_record_that_ends_early_is_malformed() {
 }
 
 #[test]
+fn share_progress_with_impossible_ranges_is_malformed() {
+    use model::share::{Progress, Unfinished};
+    let cases = [([2..4, 4..10], true), ([2..4, 5..5], false), ([5..6, 2..4], false), ([2..4, 5..11], false)];
+    for (ranges, is_valid) in cases {
+        let unfinished = ranges.map(|offsets| Unfinished { offsets, deliveries: 1 }).into();
+        let progress = Progress { start_offset: 2, end_offset: 10, unfinished, ..Progress::default() };
+        assert_eq!(value::read::<Progress>(Some(&value::write(&progress))).is_ok(), is_valid, "{progress:?}");
+    }
+}
+
+#[test]
 fn impossible_lengths_are_errors() {
     // Length fields that claim two billion members, and a subscription of two billion bytes.
     let begin = b"\0\x03\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\0\0\0\0\0";

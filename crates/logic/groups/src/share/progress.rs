@@ -170,10 +170,10 @@ pub(crate) fn after_store(
 }
 
 pub(super) fn is_well_formed(progress: &Progress) -> bool {
-    let bounds = progress.unfinished.iter().flat_map(|range| [range.offsets.start, range.offsets.end]);
     progress.unfinished.len() <= limits::UNFINISHED_RANGES_MAX
         && progress.lineage.len() <= ANCESTORS_MAX
-        && [0, progress.start_offset].into_iter().chain(bounds).chain([progress.end_offset]).is_sorted()
+        && progress.start_offset >= 0
+        && progress.has_ordered_ranges()
 }
 
 impl PartitionState {

@@ -103,7 +103,12 @@ impl Value for Progress {
             .list(|it| Ok(Unfinished { offsets: it.i64()?..it.i64()?, deliveries: it.i16()?.cast_unsigned() }))?;
         // The budget counts the length.
         unfinished.shrink_to_fit();
-        Ok(Progress { start_offset, end_offset, unfinished, lineage })
+        let progress = Progress { start_offset, end_offset, unfinished, lineage };
+        if progress.has_ordered_ranges() {
+            Ok(progress)
+        } else {
+            Err(Malformed("the unfinished offsets are out of order"))
+        }
     }
 
     fn write(&self, out: &mut Vec<u8>) {
