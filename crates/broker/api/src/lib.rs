@@ -11,6 +11,7 @@
 //! clients                         the entry point for the server
 //! connection, session, affinity   a client's socket and state, the order of its responses, its move to another shard
 //! this file, context              the table of APIs, and the dispatch of a request to its handler
+//! turn                            the steps around a handler: memory for the request and its response, and metrics
 //! overlap                         the requests of a connection that wait for a flush together
 //! authorize, throttle, memory     the ACLs, quotas and memory budgets that apply to a request
 //! records, groups, transactions   the handlers of those APIs, one file for each
@@ -44,10 +45,11 @@ mod tags;
 mod throttle;
 mod topics;
 mod transactions;
+mod turn;
 pub mod wire;
 
 use std::future::Future;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
@@ -56,12 +58,12 @@ use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::Decodable;
 
 use crate::broker::Broker;
-use authorize::Authorize;
 pub use clients::Clients;
 use context::{Header, RequestContext};
 use overlap::OverlappingRequest;
 pub(crate) use session::{Carried, Session};
 pub(crate) use throttle::Arrival;
+use turn::in_turn;
 use wire::response::Response;
 pub(crate) use wire::response::{CloseAfter, EncodedResponse};
 
@@ -247,48 +249,6 @@ impl Checked {
 /// Checks a request and starts handling it, for a caller that has its memory already.
 pub(crate) async fn dispatch(broker: &Rc<Broker>, session: &Rc<Session>, frame: Bytes) -> Result<Pending, Close> {
     check(broker, session, &frame)?.dispatch(broker, session, frame).await
-}
-
-/// Returns a future that decodes and handles a request. The connection polls it only after the earlier requests have
-/// taken effect, so that requests take effect one at a time, as in Kafka.
-fn in_turn<R: Authorize<Answer: Response> + 'static>(
-    context: RequestContext,
-    mut body: Bytes,
-    decoded_bytes: usize,
-    handler: impl AsyncFnOnce(&RequestContext, R) -> R::Answer + Copy + 'static,
-) -> HandlerFuture {
-    Box::pin(async move {
-        let broker = &context.broker;
-        let header = context.header;
-        let name = std::any::type_name_of_val(&handler);
-        let begun = broker.rt.now();
-        context.session.login.still_admits(begun)?;
-        context.reserve_request(decoded_bytes).await;
-        let mut answer = loop {
-            let kept = memory::is_repeatable(header.key).then(|| body.clone());
-            let answer = runtime::named(name, pin!(authorize::serve(&context, body, handler))).await?;
-            if decoded_bytes > limits::SMALL_AMOUNT_BYTES_MAX {
-                broker.rt.yield_if_needed().await;
-            }
-            if context.runs_concurrently() {
-                break answer;
-            }
-            let Some(bytes) = answer.bytes_to_encode(header) else { break answer };
-            let Some(kept) = kept.filter(|_| !context.try_cover_response(bytes)) else {
-                context.settle_response(bytes).await;
-                break answer;
-            };
-            // No budget would pay for the answer during the wait.
-            drop(answer);
-            context.reserve_again(bytes).await;
-            body = kept;
-        };
-        answer.fill_in_throttle_time(&context);
-        let response = answer.into_encoded(broker, header);
-        runtime::end_step(name);
-        broker.metrics.request_time.observe(header.key as i16, broker.rt.now().since(begun));
-        response
-    })
 }
 
 type HandlerFuture = Pin<Box<dyn Future<Output = Result<EncodedResponse, Close>>>>;
