@@ -30,7 +30,7 @@ impl Directories {
         }
     }
 
-    /// The limit in force.
+    /// The current limit on the disk's used space.
     pub(super) fn limit(&self) -> Option<Limit> {
         Limit::of(&Running::of(&self.setup.config, &self.node.image(), self.setup.config.process.node_id).broker())
     }

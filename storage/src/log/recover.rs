@@ -200,7 +200,9 @@ impl<'a> Recovery<'a> {
             }
         };
         if let Some(position) = rest.stray {
-            let reason = format!("the log would end at byte {end_position}, but here is a good batch that came later");
+            let reason = format!(
+                "the log would end at byte {end_position}, but a valid batch follows, so the data between them is damaged"
+            );
             return Err(OpenError::Corrupt { path: file.path(), position, reason });
         }
         if end_position > 0 && !is_dated {

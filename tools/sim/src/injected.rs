@@ -19,13 +19,13 @@ use crate::mix::Aim;
 /// Bugs that few seeds find, each with a seed that once did. A search tries that seed first, which only saves time: a
 /// change of the broker may make another seed the lucky one, and `--find-injected` then prints it.
 const LUCKY_SEEDS: [(&str, u64); 7] = [
-    ("check-import-in-handler", 37),
-    ("drop-cut-batch", 13),
+    ("check-import-in-handler", 13),
+    ("hide-lost-directory", 9),
     ("keep-torn-tail", 9),
-    ("lead-from-log-end", 24),
+    ("lead-from-log-end", 12),
     ("remove-markers-early", 9),
     ("replay-what-was-cut", 13),
-    ("trust-restored-directory", 9),
+    ("trust-source", 9),
 ];
 
 pub(crate) struct Bug {

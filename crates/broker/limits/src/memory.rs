@@ -75,8 +75,8 @@ pub struct ShardMemory {
     pub huge_pages: usize,
     pub producers: usize,
     pub fetch_sessions: usize,
-    /// The budget for new records that shards deliver to consumers' connections, and for the fetch sessions that no client
-    /// has asked for.
+    /// The budget for new records that shards deliver to consumers' connections, and for the fetch sessions that no
+    /// client has asked for.
     pub fetch_feeds: usize,
     pub produce_request_max: usize,
     pub control_request_max: usize,

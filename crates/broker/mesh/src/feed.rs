@@ -98,7 +98,8 @@ impl FeedSender {
         has_room
     }
 
-    /// Adds a delivery to `report`, and pays for it with credit. Returns false, and adds nothing, if too little is left.
+    /// Adds a delivery to `report`, and pays for it with credit. Returns false, and adds nothing, if too little is
+    /// left.
     pub fn try_add_delivery(&self, report: &mut Report, id: SubscriptionId, fetched: Fetched) -> bool {
         let bytes = fetched.held_bytes() + DELIVERY_OVERHEAD_BYTES;
         let is_paid = self.has_credit_for(fetched.held_bytes())

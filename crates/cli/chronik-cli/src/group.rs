@@ -80,7 +80,7 @@ impl Task {
     }
 }
 
-pub(crate) fn listed(broker: &mut Client) -> Result<Vec<ListedGroup>> {
+pub(crate) fn list_groups(broker: &mut Client) -> Result<Vec<ListedGroup>> {
     let listed = broker.call(&ListGroupsRequest::default())?;
     check("cannot list the groups", listed.error_code, None).map(|()| listed.groups)
 }

@@ -26,7 +26,8 @@ use crate::{Close, Session};
 
 /// The least time between two renewals.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
-/// For how long after the end of a login its queued requests still begin: a client renews only with its next request.
+/// How long a queued request may still start after its SASL session has expired. A client renews the session only with
+/// its next request.
 const QUEUED_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]

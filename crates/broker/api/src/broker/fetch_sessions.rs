@@ -25,8 +25,8 @@ pub(crate) enum SessionKind {
     Fetch,
     Share,
     /// Memory that the broker can do without, because it only saves processor time. It holds fetch sessions that the
-    /// broker keeps although the client has not asked for one, and records that shards deliver to a consumer's connection
-    /// ahead of its next fetch.
+    /// broker keeps although the client has not asked for one, and records that shards deliver to a consumer's
+    /// connection ahead of its next fetch.
     Optional,
 }
 

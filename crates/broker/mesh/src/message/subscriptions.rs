@@ -37,6 +37,7 @@ pub struct Subscribe {
 
 pub struct Unsubscribe {
     pub subscriber: Subscriber,
-    /// The partitions whose records the shard must stop delivering. `None` means all, because the fetch session has ended.
+    /// The partitions whose records the shard must stop delivering. `None` means all, because the fetch session has
+    /// ended.
     pub slots: Option<Vec<Slot>>,
 }

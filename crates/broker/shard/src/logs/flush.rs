@@ -164,7 +164,7 @@ impl Logs {
         let ended = self.cx.rt.now();
         self.cx.metrics.flushing.add(begun, ended);
         self.cx.metrics.cycle(ended.since(begun), cycle.logs(), outcome.bytes, cycle.written.is_empty());
-        trust(dir, &outcome);
+        report_disk_errors(dir, &outcome);
         outcome
     }
 
@@ -322,7 +322,8 @@ impl Logs {
     }
 }
 
-fn trust(dir: &LogDir, outcome: &CycleOutcome) {
+/// Tells the directory of a failed write to the journal. A failed flush makes the whole directory fail.
+fn report_disk_errors(dir: &LogDir, outcome: &CycleOutcome) {
     if let Some(error) = &outcome.flush_error {
         dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
     } else if let Err(error) = &outcome.entry {

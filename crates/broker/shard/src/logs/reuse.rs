@@ -15,7 +15,7 @@ use crate::log_dir::LogDir;
 const MARGIN_PERCENT: u64 = 10;
 
 impl Logs {
-    /// Runs for as long as the shard lives.
+    /// Allows the reuse of segments while the disk has room.
     pub(crate) async fn watch_reuse(self: Rc<Self>, dir: Rc<LogDir>) {
         loop {
             self.cx.rt.sleep(limits::DISK_CHECK_INTERVAL).await;

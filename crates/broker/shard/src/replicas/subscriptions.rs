@@ -1,7 +1,8 @@
 //! Knows which fetch sessions have reached the ends of this shard's logs, and reports the changes to their feeds.
 //!
-//! *Invariants*: a subscription is registered with the role of its replica, which wakes it when its offsets move or the role
-//! ends. The next report then has a delivery for it, or ends it. A subscription lasts for one leader epoch at most.
+//! *Invariants*: a subscription is registered with the role of its replica, which wakes it when its offsets move or the
+//! role ends. The next report then has a delivery for it, or ends it. A subscription lasts for one leader epoch at
+//! most.
 //! *Not here*: reading the records (`reads::deliver`); the session (`api::records::fetch`), which pays for this memory.
 
 use std::cell::{Cell, RefCell};
@@ -191,8 +192,8 @@ impl FetchSubscriptions {
         let waiter = OffsetWaiter::Subscription(session.woken.clone(), id.slot);
         let ticket = self.replicas.offset_waiters.insert(waiter);
         // If the read still waits for the remote store, the consumer's last leader epoch has not been checked for
-        // divergence. The subscription then keeps that epoch. No records are delivered for a subscription with an epoch,
-        // so the session falls back to an ordinary read, which makes the check.
+        // divergence. The subscription then keeps that epoch. No records are delivered for a subscription with an
+        // epoch, so the session falls back to an ordinary read, which makes the check.
         let last_fetched_epoch = read.last_fetched_epoch.filter(|_| fetched.is_loading());
         let part = FetchPart { offset: fetched.next_offset, last_fetched_epoch, ..read };
         let mut subscription = PartitionSubscription {

@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::description::{Description, Summary};
-use super::{lag, listed};
+use super::{lag, list_groups};
 use crate::terminal::{show, table};
 
 #[derive(Serialize)]
@@ -24,7 +24,7 @@ struct Listed {
 pub(super) fn run(common: &Common) -> Outcome {
     let cluster = &mut common.cluster()?;
     let mut groups = cluster.ask_brokers(|coordinator, broker| {
-        let groups = listed(broker)?;
+        let groups = list_groups(broker)?;
         let watched = lag::ask_observed_lag(broker, None);
         let groups = groups.into_iter().map(|it| {
             let watched = watched.get(it.group_id.as_str());

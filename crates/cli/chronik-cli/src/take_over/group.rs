@@ -22,7 +22,7 @@ use crate::configs::Resource;
 use crate::group::commits::{self, Commit};
 use crate::group::description::membership;
 use crate::group::kind::Kind;
-use crate::group::listed;
+use crate::group::list_groups;
 use crate::position::{Isolation, high_watermarks};
 use crate::terminal::{show, table};
 
@@ -124,7 +124,7 @@ pub(super) fn share_groups(kafka: &mut Cluster) -> Result<Vec<String>> {
 
 /// The groups whose protocol type is wanted.
 fn list(cluster: &mut Cluster, is_wanted: fn(&str) -> bool) -> Result<BTreeMap<String, Kind>> {
-    let groups = cluster.ask_brokers(|_, broker| listed(broker))?;
+    let groups = cluster.ask_brokers(|_, broker| list_groups(broker))?;
     let wanted = groups.iter().filter(|it| is_wanted(&it.protocol_type));
     Ok(wanted.map(|it| (it.group_id.to_string(), Kind::with_protocol(&it.protocol_type))).collect())
 }
@@ -265,7 +265,7 @@ fn due_commits(args: &Args, clusters: &mut Clusters, pairs: &BTreeMap<&str, &Pai
 
 fn has_had_members(cluster: &mut Cluster, name: &str) -> Result<bool> {
     cluster.ask_coordinator(Of::Group, name, |coordinator| {
-        Ok(!listed(coordinator)?.iter().any(|it| it.group_id.as_str() == name && it.protocol_type.is_empty()))
+        Ok(!list_groups(coordinator)?.iter().any(|it| it.group_id.as_str() == name && it.protocol_type.is_empty()))
     })
 }
 
@@ -279,7 +279,7 @@ fn describe(cluster: &mut Cluster, name: &str, kind: Kind) -> Result<(Group<Part
         None => cluster.ask_coordinator(Of::Group, name, |coordinator| {
             let is_active =
                 |it: &ListedGroup| it.group_id.as_str() == name && !["Empty", "Dead"].contains(&&*it.group_state);
-            Ok(listed(coordinator)?.into_iter().filter(is_active).count())
+            Ok(list_groups(coordinator)?.into_iter().filter(is_active).count())
         })?,
     };
     let commits = kind.read_whole(cluster, name, Isolation::Committed)?;

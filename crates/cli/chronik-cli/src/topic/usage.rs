@@ -11,7 +11,7 @@ use units::{count, time};
 
 use crate::Result;
 use crate::group::description::membership;
-use crate::group::listed;
+use crate::group::list_groups;
 use crate::position::{at_time, now_ms};
 
 const RECENT_MS: u32 = 5 * 60_000;
@@ -37,7 +37,7 @@ fn writes(cluster: &mut Cluster, ranges: &Each<Range<i64>>) -> Result<Vec<String
 
 fn reads(cluster: &mut Cluster, topics: &Topics) -> Result<Vec<String>> {
     let mut lines = BTreeSet::new();
-    for group in cluster.ask_brokers(|_, broker| listed(broker))?.iter().filter(|it| &*it.group_state != "Empty") {
+    for group in cluster.ask_brokers(|_, broker| list_groups(broker))?.iter().filter(|it| &*it.group_state != "Empty") {
         let name = group.group_id.as_str();
         let assigned = membership(cluster, name)?.into_iter().flat_map(|it| it.members).flat_map(|it| it.partitions);
         let read = assigned.filter(|it| topics.contains_key(&it.topic));

@@ -1,5 +1,5 @@
-//! Gathers the records of one fetch. It reads the due partitions, takes the deliveries for the others from the session's
-//! feed, and waits for more until it has enough.
+//! Gathers the records of one fetch. It reads the due partitions, takes the deliveries for the others from the
+//! session's feed, and waits for more until it has enough.
 //!
 //! *Invariants*: records are read once, and kept while the fetch waits, unless the log may have lost some meanwhile. No
 //! partition starves: due partitions get their room in the response first, and a delivery that does not fit makes its

@@ -69,7 +69,8 @@ enum ReadState {
     Due,
     /// The current fetch is reading the partition from its shard. Afterwards the state is `Due` or `Subscribed`.
     InFetch,
-    /// The partition's shard delivers the records from `next_offset` on to this session, so no fetch has to ask for them.
+    /// The partition's shard delivers the records from `next_offset` on to this session, so no fetch has to ask for
+    /// them.
     Subscribed { read_number: u64, next_offset: i64 },
 }
 
@@ -263,8 +264,8 @@ impl SessionPartitions {
         left.is_some()
     }
 
-    /// Takes the partitions whose shards must stop delivering records to this session. The caller must tell those shards
-    /// before the next read, because that read may use the same slots for other partitions.
+    /// Takes the partitions whose shards must stop delivering records to this session. The caller must tell those
+    /// shards before the next read, because that read may use the same slots for other partitions.
     pub(super) fn take_subscriptions_to_cancel(&mut self) -> Vec<(ShardId, Slot)> {
         std::mem::take(&mut self.subscriptions_to_cancel)
     }

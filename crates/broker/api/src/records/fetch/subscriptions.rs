@@ -65,9 +65,9 @@ impl SessionSubscriptions {
         self.broker.shard.cx.view.borrow_image().version_without_tiers()
     }
 
-    /// Resizes the feed's credit, which is the memory for records that shards deliver ahead of a fetch. The credit doubles
-    /// when it runs low, and halves when it has not run low for a while. Without credit, a fetch must ask the shards
-    /// for all new records.
+    /// Resizes the feed's credit, which is the memory for records that shards deliver ahead of a fetch. The credit
+    /// doubles when it runs low, and halves when it has not run low for a while. Without credit, a fetch must ask the
+    /// shards for all new records.
     pub(super) fn adjust_credit(&mut self) {
         let Some(memory) = &mut self.credit_memory else { return };
         let now = self.broker.rt.now();

@@ -10,7 +10,7 @@ use std::task::Waker;
 use model::PartitionId;
 use storage::drive::{Claim, OPERATION_BYTES, Work};
 
-use super::{FlushCycle, trust};
+use super::{FlushCycle, report_disk_errors};
 use crate::log_dir::LogDir;
 use crate::logs::Logs;
 
@@ -79,7 +79,7 @@ impl Logs {
         self.cx.rt.spawn(async move {
             dir.cycles.until_oldest(next_cycle).await;
             let outcome = claim.run(logs.write_in_background(&dir, plans)).await;
-            trust(&dir, &outcome);
+            report_disk_errors(&dir, &outcome);
             logs.apply_cycle(&dir, group, outcome);
             dir.on_written_back();
         });
