@@ -64,63 +64,42 @@ async fn read_all(
     Ok(false)
 }
 
+/// Reads and dispatches one request. Returns false if the connection reads no more.
 async fn read_one(
     broker: &Rc<Broker>,
     connections: &Connections,
     connection: &Rc<Connection>,
     frames: &mut FrameReader,
 ) -> Result<bool, CloseCause> {
+    let session = &connection.session;
+    let memory = &connections.request_memory;
     if !connection.responses.has_room().await {
         return Ok(false);
     }
-    // If none of the next request is buffered yet, wait until earlier responses are written or a flush cycle may begin.
-    // Reading sooner would not get the request answered sooner, because responses are sent in order. This shard's
-    // cycles say nothing about the partitions of other shards.
-    let waits_for_cycles = !connection.session.produces_remotely();
-    if waits_for_cycles && frames.would_wait_for(1) {
-        or(connection.responses.all_written(), broker.shard.dirs.until_open()).await;
-    }
-    let length = match connection.session.fetch_streak.is_on() && frames.would_wait_for(1) {
-        true => next_length_in_streak(broker, connection, frames).await?,
-        false => frames.next_length().await?,
-    };
-    let Some(bytes) = length else {
+    // This shard's flush cycles say nothing about the partitions of other shards.
+    let waits_for_cycles = !session.produces_remotely();
+    let Some(bytes) = next_length(broker, connection, frames, waits_for_cycles).await? else {
         connection.client_left.set(true);
         return Ok(false);
     };
-    if bytes < 8 {
-        return Err(Close::NoHeader(bytes).into());
-    }
-    let by_memory = |is_produce| (connections.request_memory.request_bytes_max(is_produce), "the broker's memory");
-    // A size that no request may have is refused without waiting for more bytes.
-    check_request_size(broker, bytes, by_memory(true))?;
-    let api_key = frames.peek(2).await?.get_i16();
+    let api_key = peek_api_key(broker, connections, frames, bytes).await?;
     let is_produce = api_key == ApiKey::Produce as i16;
-    check_request_size(broker, bytes, by_memory(is_produce))?;
-    if connection.session.throttle.may_apply(broker)
+    if session.throttle.may_apply(broker)
         && !quota::admit(broker, &connections.client_usage, connection, frames, bytes).await?
     {
         connection.client_left.set(true);
         return Ok(false);
     }
+
     let charge = if is_produce { bytes } else { bytes.max(limits::SMALL_BYTES_MIN) * limits::CONTROL_BYTES_WEIGHT };
     let mut connection_permit = connection.request_bytes.acquire(charge).await;
     if waits_for_cycles && is_produce && frames.would_wait_for(bytes) {
         broker.shard.dirs.until_open().await;
     }
-    let memory = &connections.request_memory;
-    let session = &connection.session;
     let arrived = memory.receive(&broker.rt, connection, frames, (is_produce, bytes)).await?;
     let mut frame = frames.body(bytes).await?;
-    session.on_request(&frame);
-    connections.client_usage.attribute_usage_to(&broker.rt, session, client_id(&frame).unwrap_or_default());
-    session.usage.count_request();
-    connection.on_progress(&broker.rt);
-    if api_key != ApiKey::Fetch as i16 {
-        session.fetch_streak.on_other_request(session.last_progress());
-    }
-    connection.departure.meter.on_request(bytes);
-    broker.metrics.bytes_in(bytes + 4);
+    count_request(broker, connections, connection, api_key, &frame);
+
     let checked = crate::check(broker, session, &frame)?;
     let of_shard = if is_produce {
         let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
@@ -137,6 +116,57 @@ async fn read_one(
     let held = RequestPermits { _of_connection: connection_permit, of_shard, concurrent_memory: None };
     connection.responses.push(InFlight { pending, held });
     Ok(true)
+}
+
+/// Reads the next request's length, once reading it is of use. Returns `None` if the client has left.
+async fn next_length(
+    broker: &Broker,
+    connection: &Connection,
+    frames: &mut FrameReader,
+    waits_for_cycles: bool,
+) -> Result<Option<usize>, FrameError> {
+    // If none of the next request is buffered yet, wait until earlier responses are written or a flush cycle may begin.
+    // Reading sooner would not get the request answered sooner, because responses are sent in order.
+    if waits_for_cycles && frames.would_wait_for(1) {
+        or(connection.responses.all_written(), broker.shard.dirs.until_open()).await;
+    }
+    if connection.session.fetch_streak.is_on() && frames.would_wait_for(1) {
+        next_length_in_streak(broker, connection, frames).await
+    } else {
+        frames.next_length().await
+    }
+}
+
+/// Returns the API key of the next request. Fails if a request of that API must not have this many `bytes`.
+async fn peek_api_key(
+    broker: &Broker,
+    connections: &Connections,
+    frames: &mut FrameReader,
+    bytes: usize,
+) -> Result<i16, CloseCause> {
+    if bytes < 8 {
+        return Err(Close::NoHeader(bytes).into());
+    }
+    let by_memory = |is_produce| (connections.request_memory.request_bytes_max(is_produce), "the broker's memory");
+    // A size that no request may have is refused without waiting for more bytes.
+    check_request_size(broker, bytes, by_memory(true))?;
+    let api_key = frames.peek(2).await?.get_i16();
+    check_request_size(broker, bytes, by_memory(api_key == ApiKey::Produce as i16))?;
+    Ok(api_key)
+}
+
+/// Tells the session, the usage statistics and the metrics that a whole request has arrived.
+fn count_request(broker: &Broker, connections: &Connections, connection: &Connection, api_key: i16, frame: &Bytes) {
+    let session = &connection.session;
+    session.on_request(frame);
+    connections.client_usage.attribute_usage_to(&broker.rt, session, client_id(frame).unwrap_or_default());
+    session.usage.count_request();
+    connection.on_progress(&broker.rt);
+    if api_key != ApiKey::Fetch as i16 {
+        session.fetch_streak.on_other_request(session.last_progress());
+    }
+    connection.departure.meter.on_request(frame.len());
+    broker.metrics.bytes_in(frame.len() + 4);
 }
 
 /// Reads the next request's length only when the consumer's current fetch is answered, and there are records for its next
