@@ -12,7 +12,7 @@ use extensions::load::{self, Shard, StageLatencies};
 use metrics::Metrics;
 use serde::{Deserialize, Serialize};
 
-use crate::load::counters::read_shard;
+use crate::load::counters::read_shard_without_waiting_time;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(2);
 const SAMPLES_MAX: usize = 150;
@@ -139,7 +139,7 @@ impl History {
     pub(super) fn sample(&mut self, metrics: &Metrics, now: Instant) -> Sample {
         let time = now - std::mem::replace(&mut self.taken, now);
         for ((shard, before), last) in metrics.shards.iter().zip(&mut self.counters).zip(&mut self.shards) {
-            let counters = read_shard(shard);
+            let counters = read_shard_without_waiting_time(shard);
             *last = Sample::between(before, &counters, time);
             *before = counters;
         }

@@ -58,11 +58,16 @@ pub(super) fn read_all(shared: &Shared, process_id: &str, pauses: Option<Times>)
     }
 }
 
-pub(crate) fn read_shard(shard: &ShardMetrics) -> Shard {
+pub(super) fn read_shard(shard: &ShardMetrics) -> Shard {
+    Shard { waiting_ns: shard.cpu.run_queue_wait_time().map(as_ns), ..read_shard_without_waiting_time(shard) }
+}
+
+/// Leaves out the thread's wait for a processor, which takes a read of a file in /proc.
+pub(crate) fn read_shard_without_waiting_time(shard: &ShardMetrics) -> Shard {
     Shard {
         working_ns: as_ns(shard.cpu.working_time()) + shard.recompressing_ns.get(),
         cpu_ns: as_ns(shard.cpu.read()),
-        waiting_ns: shard.cpu.run_queue_wait_time().map(as_ns),
+        waiting_ns: None,
         produced_bytes: shard.produce_bytes.get(),
         produced_records: shard.produce_records.get(),
         fetched_bytes: shard.fetch_bytes.get(),
