@@ -116,7 +116,7 @@ impl ReadPlan {
     pub fn end_offset_max(&self) -> i64 {
         match &self.kind {
             Kind::Done(done) => done.next_offset,
-            Kind::Disk(read) => read.limit_end,
+            Kind::Disk(read) => read.end_offset,
         }
     }
     /// Did the read find everything in memory, so that it returns at once?
@@ -248,7 +248,7 @@ impl Log {
             source: Source::new(&segment.file, segment.flushed_bytes),
             start,
             from_offset,
-            limit_end: limit_end.min(end_offset),
+            end_offset: limit_end.min(end_offset),
             bytes_max: usize::MAX,
             at_least_one: false,
             batch_bytes_max: usize::MAX,

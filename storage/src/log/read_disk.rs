@@ -45,7 +45,8 @@ pub(super) struct DiskRead {
     pub(super) source: Source,
     pub(super) start: Start,
     pub(super) from_offset: i64,
-    pub(super) limit_end: i64,
+    /// The read returns no record at this offset or above.
+    pub(super) end_offset: i64,
     pub(super) bytes_max: usize,
     pub(super) at_least_one: bool,
     pub(super) batch_bytes_max: usize,
@@ -134,7 +135,7 @@ impl DiskRead {
         let mut pages = Pages { first: 0, pages: Vec::new() };
         let (mut position, mut expected) = self.find_start(&mut pages).await?;
         let (mut records, mut paused_at) = (Taken::default(), 0);
-        while expected < self.limit_end {
+        while expected < self.end_offset {
             // The intact batches before damage are served. The next read begins at the damage, and reports it.
             let header = match self.header(&mut pages, position, expected).await {
                 Err(ReadError::Corrupt { .. }) if !records.is_empty() => break,
@@ -142,7 +143,7 @@ impl DiskRead {
             };
             if header.last_offset() >= self.from_offset {
                 let fits = records.bytes + header.batch_bytes <= bytes_max;
-                if header.end_offset() > self.limit_end {
+                if header.end_offset() > self.end_offset {
                     if records.is_empty() {
                         // The batch seems to reach beyond the limit. If its header is damaged, that must be reported:
                         // otherwise the reader would wait forever for the limit to rise.
@@ -151,13 +152,13 @@ impl DiskRead {
                         if !self.stops_at_memory.is_on()
                             && batch::write_gap_within(
                                 &pages.header_at(position),
-                                self.from_offset..self.limit_end,
+                                self.from_offset..self.end_offset,
                                 &mut gap,
                             )
                         {
                             return Ok(ReadDone {
                                 records: gap.into(),
-                                next_offset: self.limit_end,
+                                next_offset: self.end_offset,
                                 ..ReadDone::default()
                             });
                         }
@@ -206,9 +207,9 @@ impl DiskRead {
         let mut pages = Pages { first: 0, pages: Vec::new() };
         let (mut position, mut expected) = self.find_start(&mut pages).await?;
         let mut bytes = Vec::new();
-        while expected < self.limit_end {
+        while expected < self.end_offset {
             let header = self.header(&mut pages, position, expected).await?;
-            if header.end_offset() > self.limit_end {
+            if header.end_offset() > self.end_offset {
                 break;
             }
             bytes.clear();

@@ -144,7 +144,7 @@ impl DiskRead {
     async fn skip_by_time(&mut self, query: Query) -> Result<(), ReadError> {
         if matches!(self.start, Start::IndexFile)
             && let Some(index) = self.cache.index(&self.source).await?
-            && let Some(offset) = query.start_offset(&index, self.limit_end)
+            && let Some(offset) = query.start_offset(&index, self.end_offset)
         {
             self.from_offset = self.from_offset.max(offset);
         }

@@ -32,7 +32,9 @@ pub(super) fn change(change: &Change) -> Result<(), ChangeError> {
         Action::SetConfigs(set) => set.changes.iter().try_for_each(configs),
         Action::RegisterBroker(register) => broker(register),
         Action::AllocateProducerIds(block) => producer_ids(block),
-        Action::SetFeature(feature) => feature_level(&feature.name, feature.level).map_err(ChangeError::Invalid),
+        Action::SetFeature(feature) => {
+            feature_level(&feature.name, feature.level).map(drop).map_err(ChangeError::Invalid)
+        }
         Action::DeclareDefaults(declare) => broker_ids("brokers", &[declare.broker]),
         Action::UnregisterBroker(broker) => broker_ids("brokers", &[*broker]),
         Action::SetSeats(set) => broker_ids("seats", &set.seats),
@@ -178,12 +180,13 @@ fn producer_ids(block: &AllocateProducerIds) -> Result<(), ChangeError> {
 
 /// A build must not work on metadata above its own level, even if it can read every field: the level may have changed
 /// what the fields or the logs mean.
-pub(crate) fn feature_level(name: &str, level: u32) -> Result<(), String> {
-    if name.is_empty() || i16::try_from(level).is_err() {
-        Err(format!("feature {name:?} at level {level}"))
-    } else if name == level::FEATURE && level > level::NEWEST {
-        Err(format!("the metadata is at level {level}, and this build supports {}: start a later build", level::NEWEST))
-    } else {
-        Ok(())
+pub(crate) fn feature_level(name: &str, level: u32) -> Result<i16, String> {
+    match i16::try_from(level) {
+        Ok(_) if name == level::FEATURE && level > level::NEWEST => Err(format!(
+            "the metadata is at level {level}, and this build supports {}: start a later build",
+            level::NEWEST
+        )),
+        Ok(level) if !name.is_empty() => Ok(level),
+        _ => Err(format!("feature {name:?} at level {level}")),
     }
 }

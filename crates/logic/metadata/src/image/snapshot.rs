@@ -267,8 +267,8 @@ impl ImageRecord {
         }
         let features = Arc::make_mut(&mut image.features);
         for (name, level) in self.features {
-            crate::change::feature_level(&name, level)?;
-            features.insert(name, i16::try_from(level).map_err(|_| format!("feature level {level}"))?);
+            let level = crate::change::feature_level(&name, level)?;
+            features.insert(name, level);
         }
         self.defaults.iter().try_for_each(|declare| image.declare_defaults(declare))?;
         image.access.on_level(image.level());
