@@ -32,31 +32,24 @@ const END: &str = "<!-- end -->\n";
 /// The columns of the table that has Chronik's own figures under the named loads.
 const OWN_COLUMNS: [Figure; 6] = [MB_PER_S, P50, P99, CPU, WRITTEN, BATCH];
 const OVER_KAFKA: [RatioColumn; 4] = [
-    ("rate over Kafka", Side::Kafka, MB_PER_S, Loss::BelowOne),
-    ("p99 over Kafka", Side::Kafka, P99, Loss::AboveOne),
-    ("CPU over Kafka", Side::Kafka, CPU, Loss::AboveOne),
-    ("bytes written over Kafka", Side::Kafka, WRITTEN, Loss::AboveOne),
+    ("rate over Kafka", Side::Kafka, MB_PER_S),
+    ("p99 over Kafka", Side::Kafka, P99),
+    ("CPU over Kafka", Side::Kafka, CPU),
+    ("bytes written over Kafka", Side::Kafka, WRITTEN),
 ];
 /// Few loads have these sides, so their ratios get a table of their own.
 const OVER_OTHER_SIDES: [RatioColumn; 7] = [
-    ("rate over Kafka in long turns", Side::KafkaLong, MB_PER_S, Loss::BelowOne),
-    ("p99 over Kafka in long turns", Side::KafkaLong, P99, Loss::AboveOne),
-    ("rate over flushing Kafka", Side::KafkaFlush, MB_PER_S, Loss::BelowOne),
-    ("CPU over the floor", Side::Floor, CPU, Loss::Never),
-    ("p99 over the floor", Side::Floor, P99, Loss::Never),
-    ("rate over the baseline", Side::Baseline, MB_PER_S, Loss::Never),
-    ("CPU over the baseline", Side::Baseline, CPU, Loss::Never),
+    ("rate over Kafka in long turns", Side::KafkaLong, MB_PER_S),
+    ("p99 over Kafka in long turns", Side::KafkaLong, P99),
+    ("rate over flushing Kafka", Side::KafkaFlush, MB_PER_S),
+    ("CPU over the floor", Side::Floor, CPU),
+    ("p99 over the floor", Side::Floor, P99),
+    ("rate over the baseline", Side::Baseline, MB_PER_S),
+    ("CPU over the baseline", Side::Baseline, CPU),
 ];
 
-/// A column's heading, the side that Chronik's figure is divided by, the figure, and the rule for a loss.
-type RatioColumn = (&'static str, Side, Figure<'static>, Loss);
-
-/// The values for which a ratio is printed in bold, as a loss against Kafka.
-enum Loss {
-    BelowOne,
-    AboveOne,
-    Never,
-}
+/// A column's heading, the side that Chronik's figure is divided by, and the figure.
+type RatioColumn = (&'static str, Side, Figure<'static>);
 
 /// The heading and the text of each cell in a line of a table.
 type Line = Vec<(&'static str, String)>;
@@ -197,16 +190,18 @@ fn name_with_failures(row: &Row, turns: &Turns) -> String {
     }
 }
 
-fn ratio_cell(row: &Row, turns: &Turns, (heading, side, figure, loss): &RatioColumn) -> (&'static str, String) {
+fn ratio_cell(row: &Row, turns: &Turns, (heading, side, figure): &RatioColumn) -> (&'static str, String) {
     let text = |ratio: Spread| {
-        let is_loss = match loss {
-            Loss::BelowOne => ratio.median < 1.0,
-            Loss::AboveOne => ratio.median > 1.0,
-            Loss::Never => false,
-        };
-        bold_if(is_loss, spread(ratio)) + &batches::sign(row, turns, *side)
+        let is_bold = side.served_by() == Side::Kafka && is_loss(row, *figure, ratio.median);
+        bold_if(is_bold, spread(ratio)) + &batches::sign(row, turns, *side)
     };
     (heading, turns.ratio(*side, *figure).filter(|_| !is_fixed(row, *figure)).map(text).unwrap_or_default())
+}
+
+/// Whether Chronik has lost, if its figure is `ratio` times that of the other side.
+fn is_loss(row: &Row, figure: Figure, ratio: f64) -> bool {
+    let is_worse = if figure.is_higher_better() { ratio < 1.0 } else { ratio > 1.0 };
+    is_worse && !is_fixed(row, figure)
 }
 
 /// Whether the row's load prescribes the figure, so that no side can win it.

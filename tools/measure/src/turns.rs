@@ -25,6 +25,11 @@ impl<'a> Figure<'a> {
     pub(crate) const fn new(key: &'a str, heading: &'a str) -> Self {
         Self { key, heading }
     }
+
+    /// Whether the figure is a rate. Among the figures of a load, all others are costs or times.
+    pub(crate) fn is_higher_better(self) -> bool {
+        [RATE.key, MB_PER_S.key].contains(&self.key)
+    }
 }
 
 /// The number of records per second. If a load consists of commits, rebalances or transactions, it counts those.

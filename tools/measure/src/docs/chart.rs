@@ -9,7 +9,7 @@
 
 use super::batches;
 use super::headline::{Headline, HeadlineLine};
-use super::{is_fixed, number};
+use super::{is_fixed, is_loss, number};
 use crate::stored::Origin;
 use crate::turns::{CPU, Figure, MB_PER_S, P99, Side, WRITTEN};
 
@@ -23,14 +23,13 @@ const ALTERNATIVE_TEXT: &str = "Bar chart of the rate, p99 latency, CPU time and
 struct Column {
     figure: Figure<'static>,
     heading: &'static str,
-    is_higher_better: bool,
 }
 
 const COLUMNS: [Column; 4] = [
-    Column { figure: MB_PER_S, heading: "Rate, MB/s", is_higher_better: true },
-    Column { figure: P99, heading: "p99 latency, ms", is_higher_better: false },
-    Column { figure: CPU, heading: "CPU time, s/GB", is_higher_better: false },
-    Column { figure: WRITTEN, heading: "Write amplification", is_higher_better: false },
+    Column { figure: MB_PER_S, heading: "Rate, MB/s" },
+    Column { figure: P99, heading: "p99 latency, ms" },
+    Column { figure: CPU, heading: "CPU time, s/GB" },
+    Column { figure: WRITTEN, heading: "Write amplification" },
 ];
 
 /// The two brokers, in the order of their bars. A side's name is also the CSS class of its colour.
@@ -107,10 +106,8 @@ impl HeadlineLine<'_> {
             return None;
         }
         let ratio = self.turns.ratio(Side::Kafka, column.figure)?;
-        let is_chronik_higher = ratio.min > TIE_FACTOR;
-        let is_tie = !is_chronik_higher && ratio.max >= 1.0 / TIE_FACTOR;
-        let is_chronik_better = is_chronik_higher == column.is_higher_better;
-        (!is_tie).then_some(if is_chronik_better { Side::Chronik } else { Side::Kafka })
+        let is_tie = ratio.min <= TIE_FACTOR && ratio.max >= 1.0 / TIE_FACTOR;
+        (!is_tie).then_some(if is_loss(self.row, column.figure, ratio.median) { Side::Kafka } else { Side::Chronik })
     }
 
     fn svg(&self, top: usize) -> String {
@@ -154,7 +151,7 @@ fn head() -> String {
         "Each pair of bars has its own scale, from zero. A tint marks the broker that was better in every round.";
     svg += &text("muted", column_left(0), 27, legend);
     for (index, column) in COLUMNS.iter().enumerate() {
-        let direction = if column.is_higher_better { "higher is better" } else { "lower is better" };
+        let direction = if column.figure.is_higher_better() { "higher is better" } else { "lower is better" };
         svg += &text("bold", column_left(index), 58, column.heading);
         svg += &text("muted", column_left(index), 74, direction);
     }

@@ -4,7 +4,7 @@
 
 use super::batches::{self, BatchRemark};
 use super::{
-    Line, bold_if, count_of_shards, is_fixed, markdown, measured, name_with_failures, number, section_of, short_name,
+    Line, bold_if, count_of_shards, is_loss, markdown, measured, name_with_failures, number, section_of, short_name,
 };
 use crate::stored::{Origin, StoredRow};
 use crate::table::{Row, Section};
@@ -162,9 +162,8 @@ impl HeadlineLine<'_> {
     /// Formats Chronik's figure and Kafka's, in bold if Chronik's is worse.
     fn both_figures(&self, figure: Figure) -> String {
         let [chronik, kafka] = [Side::Chronik, Side::Kafka].map(|side| self.turns.median(side, figure));
-        let is_worse = |(ours, theirs)| if figure.key == MB_PER_S.key { ours < theirs } else { ours > theirs };
-        let is_loss = !is_fixed(self.row, figure) && chronik.zip(kafka).is_some_and(is_worse);
-        bold_if(is_loss, [chronik, kafka].map(|median| median.map_or("failed".to_owned(), number)).join(" / "))
+        let is_bold = chronik.zip(kafka).is_some_and(|(ours, theirs)| is_loss(self.row, figure, ours / theirs));
+        bold_if(is_bold, [chronik, kafka].map(|median| median.map_or("failed".to_owned(), number)).join(" / "))
     }
 }
 
