@@ -12,6 +12,7 @@
 //! disks are checked.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 
 use anyhow::{Result, bail, ensure};
 use records::batch;
@@ -77,9 +78,9 @@ impl TakeOver {
             Kind::Ended(_, marker) => marker < end,
             Kind::Plain | Kind::Marker => it.header.end_offset() <= end,
         };
-        // If only the source has deleted some batches, their transaction may still be open in the copy and hide the
-        // records that follow. Those records therefore do not count as acknowledged.
-        if (1..source.offsets.start).contains(&told_end.get()) && history.deleted.asked_end() < source.offsets.start {
+        let has_kept_deleted_records =
+            (1..source.offsets.start).contains(&told_end.get()) && history.deleted.asked_end() < source.offsets.start;
+        if has_kept_deleted_records && may_have_deleted_open_batch(source, told_end.get()..end) {
             return Ok(());
         }
         let start = told_end.get().max(source.offsets.start);
@@ -184,6 +185,18 @@ impl TakeOver {
         ensure!(is_right, "the copy is {:?} and has {start}..{end}, but the source has {offsets:?}", self.stage.get());
         Ok(())
     }
+}
+
+/// Whether the `copied` offsets may include a batch that the source has deleted since, but not its marker. That
+/// transaction is still open in the copy, and hides all records that follow.
+fn may_have_deleted_open_batch(source: &Source, copied: Range<i64>) -> bool {
+    let start = source.offsets.start;
+    let is_deleted = |it: &&Batch| it.header.end_offset() > copied.start && it.header.base_offset < start;
+    source.batches.iter().filter(is_deleted).any(|it| match it.kind {
+        Kind::Open => true,
+        Kind::Ended(_, marker) => !(start..copied.end).contains(&marker),
+        Kind::Plain | Kind::Marker => false,
+    })
 }
 
 /// This includes the tombstones that the source has removed before any client saw them.
