@@ -10,22 +10,20 @@
 
 mod features;
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 use futures_lite::future::block_on;
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::KafkaError;
 use rdkafka::{Message, Offset, TopicPartitionList};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::eventually;
 use crate::support::load::{
-    Record, admin, admin_options, at_offset, config, create_topic, delete_topic, offsets, produce, read, reader_of,
+    Record, admin, admin_options, at_offset, config, create_topic, delete_topic, offsets, produce, read,
+    read_partitions_to_end,
 };
 use crate::support::temporary_folder;
 use crate::support::wire::batch;
@@ -164,21 +162,12 @@ fn read_wide(bootstrap: &str) -> Vec<Vec<String>> {
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_range("wide", 0, WIDE - 1);
     assignment.set_all_offsets(Offset::Offset(0)).expect("an offset that is not negative");
-    let consumer = reader_of(bootstrap, &assignment, &[("enable.partition.eof", "true")]);
     let mut values = vec![Vec::new(); WIDE as usize];
-    let mut unfinished = BTreeSet::from_iter(0..WIDE);
-    let begun = Instant::now();
-    while !unfinished.is_empty() {
-        match consumer.poll(LIMIT) {
-            Some(Ok(record)) => {
-                let of_partition = &mut values[record.partition() as usize];
-                assert_eq!(record.offset(), of_partition.len() as i64, "wide-{}", record.partition());
-                of_partition.push(String::from_utf8_lossy(record.payload().expect("a value")).into_owned());
-            }
-            Some(Err(KafkaError::PartitionEOF(partition))) => _ = unfinished.remove(&partition),
-            other => assert!(begun.elapsed() < LIMIT, "partitions {unfinished:?}: {other:?}"),
-        }
-    }
+    read_partitions_to_end(bootstrap, &assignment, "read_committed", |record| {
+        let of_partition = &mut values[record.partition() as usize];
+        assert_eq!(record.offset(), of_partition.len() as i64, "wide-{}", record.partition());
+        of_partition.push(String::from_utf8_lossy(record.payload().expect("a value")).into_owned());
+    });
     values
 }
 

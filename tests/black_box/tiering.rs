@@ -9,7 +9,7 @@ mod losses;
 mod mistakes;
 mod operators;
 
-use harness::requests::{self, EARLIEST, LATEST};
+use harness::requests::{self, EARLIEST, EARLIEST_LOCAL, LATEST};
 use kafka_protocol::messages::ListOffsetsRequest;
 use rdkafka::Message;
 
@@ -19,7 +19,6 @@ use crate::support::wire::{batch, encode, frame};
 use crate::support::{eventually, load};
 use crate::transactions::PARTITIONS;
 
-const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 

@@ -1,6 +1,6 @@
 //! Imported logs and what deletes, moves or searches their records.
 
-use harness::requests::{self, EARLIEST, LATEST};
+use harness::requests::{self, EARLIEST, EARLIEST_LOCAL, LATEST};
 
 use super::*;
 use crate::support::image::Image;
@@ -9,7 +9,6 @@ use crate::support::replicas::segment_files;
 use crate::support::store::{Store, await_reported};
 use crate::support::wire::{BROKER, SET, batch};
 
-const EARLIEST_LOCAL: i64 = -4;
 const STORAGE_ERROR: i16 = 56;
 
 fn offset(wire: &mut Wire, topic: &str, timestamp: i64) -> i64 {

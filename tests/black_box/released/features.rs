@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use harness::requests::{self, QuotaEntity};
+use harness::requests::{self, EARLIEST_LOCAL, QuotaEntity};
 use kafka_protocol::messages::MetadataRequest;
 use rdkafka::Message;
 
@@ -183,7 +183,6 @@ fn check_transactions(broker: &Broker) {
 }
 
 fn fill_tier(broker: &Broker) {
-    const EARLIEST_LOCAL: i64 = -4;
     crate::support::store::await_reported(broker);
     let configs = [("remote.storage.enable", "true"), ("local.retention.bytes", "1"), ("segment.bytes", "1048576")];
     create_topic(&broker.bootstrap(), "history", 1, &configs);

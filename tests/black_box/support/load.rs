@@ -2,6 +2,7 @@
 //!
 //! Not here: tests of librdkafka's own behaviour (`clients::librdkafka`).
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::block_on;
@@ -268,15 +269,27 @@ pub(crate) fn read_to_end(
     topic: &str,
     partition: i32,
     isolation: &str,
+    on_record: impl FnMut(&BorrowedMessage<'_>),
+) {
+    read_partitions_to_end(bootstrap, &at_offset(topic, partition, 0), isolation, on_record);
+}
+
+/// As [`read_to_end`], with one consumer for any number of partitions of one topic.
+pub(crate) fn read_partitions_to_end(
+    bootstrap: &str,
+    assignment: &TopicPartitionList,
+    isolation: &str,
     mut on_record: impl FnMut(&BorrowedMessage<'_>),
 ) {
-    let settings = [("isolation.level", isolation), ("enable.partition.eof", "true")];
-    let (consumer, begun) = (reader_with(bootstrap, topic, partition, 0, &settings), Instant::now());
-    loop {
+    let consumer =
+        reader_of(bootstrap, assignment, &[("isolation.level", isolation), ("enable.partition.eof", "true")]);
+    let mut unfinished = BTreeSet::from_iter(assignment.elements().iter().map(|element| element.partition()));
+    let begun = Instant::now();
+    while !unfinished.is_empty() {
         match consumer.poll(LIMIT) {
             Some(Ok(message)) => on_record(&message),
-            Some(Err(KafkaError::PartitionEOF(_))) => break,
-            other => assert!(begun.elapsed() < LIMIT, "{topic}-{partition}: {other:?}"),
+            Some(Err(KafkaError::PartitionEOF(partition))) => _ = unfinished.remove(&partition),
+            other => assert!(begun.elapsed() < LIMIT, "partitions {unfinished:?} of {assignment:?}: {other:?}"),
         }
     }
 }

@@ -10,7 +10,7 @@ use std::str::FromStr;
 use chrono::{DateTime, SecondsFormat, Utc};
 use kafka_client::Client;
 use kafka_client::cluster::{Answers, Cluster, Each, Partition, by_topic, keys};
-use kafka_client::requests::{EARLIEST, LATEST};
+use kafka_client::requests::{EARLIEST, EARLIEST_LOCAL, LATEST};
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use operator::note;
@@ -156,7 +156,6 @@ pub(crate) fn high_watermarks(leader: &mut Client, partitions: &[Partition]) -> 
 
 /// Earlier records are only in the remote store.
 pub(crate) fn local_starts(leader: &mut Client, partitions: &[Partition]) -> Answers<i64> {
-    const EARLIEST_LOCAL: i64 = -4;
     list(EARLIEST_LOCAL, Isolation::Uncommitted)(leader, partitions)
 }
 

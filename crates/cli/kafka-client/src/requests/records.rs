@@ -17,6 +17,8 @@ use super::{TIMEOUT_MS, topic_name};
 pub const LATEST: i64 = -1;
 /// The timestamp with which ListOffsets asks for the log start offset.
 pub const EARLIEST: i64 = -2;
+/// The timestamp with which ListOffsets asks for the first offset that is not only in the remote store.
+pub const EARLIEST_LOCAL: i64 = -4;
 /// The replica id of a client that is not a broker.
 const CONSUMER_REPLICA_ID: BrokerId = BrokerId(-1);
 
