@@ -1,17 +1,39 @@
 //! Reads text files as editors and shells save them.
 
+const ZERO_WIDTH: [char; 2] = ['\u{feff}', '\u{200b}'];
+
 /// Reads a text in which every character is meant to be visible.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     decode_exactly(bytes).map(|text| without_invisible(&text))
 }
 
-/// Removes the invisible characters that come with copying from web pages.
-pub(crate) fn without_invisible(text: &str) -> String {
-    text.replace(['\u{feff}', '\u{200b}'], "").replace('\u{a0}', " ")
+/// Reads a properties file, and ends each line with `\n`. Only the indentation loses its invisible characters, because a
+/// value may hold a password.
+pub fn decode_properties(bytes: &[u8]) -> Result<String, String> {
+    let text = decode_exactly(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    let with_plain_indentation = |line: &str| {
+        let (indentation, rest) = line.split_at(line.len() - line.trim_start_matches(is_blank).len());
+        format!("{}{rest}\n", without_invisible(indentation))
+    };
+    Ok(text.lines().map(with_plain_indentation).collect())
 }
 
-/// Reads UTF-16, UTF-8 or else Latin-1, which is what Java reads.
-pub(crate) fn decode_exactly(bytes: &[u8]) -> Result<String, String> {
+/// Removes the blanks around a property's value. A password loses only those of ASCII, as it does in Kafka's tools.
+pub fn trim_property<'a>(name: &str, value: &'a str) -> &'a str {
+    if name.ends_with("password") { value.trim_ascii() } else { value.trim_matches(is_blank) }
+}
+
+/// Removes the invisible characters that come with copying from web pages.
+pub fn without_invisible(text: &str) -> String {
+    text.replace(ZERO_WIDTH, "").replace('\u{a0}', " ")
+}
+
+fn is_blank(character: char) -> bool {
+    character.is_whitespace() || ZERO_WIDTH.contains(&character)
+}
+
+/// Reads UTF-16 or UTF-8. Anything else counts as Latin-1, the encoding of Java's properties.
+fn decode_exactly(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
     };

@@ -5,7 +5,7 @@
 //!
 //! *Invariants*: no error quotes the file, because any line may hold a password.
 
-use crate::encoding::{decode_exactly, without_invisible};
+use crate::encoding::{decode_properties, trim_property, without_invisible};
 
 /// The names, or their beginnings, that only librdkafka has.
 const LITERAL: [&str; 6] =
@@ -13,7 +13,7 @@ const LITERAL: [&str; 6] =
 
 /// The names and values, in the order of the file.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
-    let text = decode_exactly(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    let text = decode_properties(bytes)?;
     let mut lines = text.lines().map(str::trim_start).zip(1..);
     let mut pairs = Vec::new();
     while let Some((line, number)) = lines.next() {
@@ -21,7 +21,6 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
             continue;
         }
         let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
-        // A value keeps its invisible characters, because it may be a password.
         let name = without_invisible(name).trim().to_owned();
         let rest = rest.trim_start();
         let mut value = rest.strip_prefix(['=', ':']).unwrap_or(rest).to_owned();
@@ -32,7 +31,8 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
             }
             value = unescape(&value).ok_or_else(|| format!("line {number} has a \\u without four hex digits"))?;
         }
-        pairs.push((name, value.trim().to_owned()));
+        let value = trim_property(&name, &value).to_owned();
+        pairs.push((name, value));
     }
     Ok(pairs)
 }
@@ -96,7 +96,19 @@ mod tests {
         for bytes in [&utf16(u16::to_le_bytes)[..], &utf16(u16::to_be_bytes), "\u{feff}a=ä".as_bytes(), b"a=\xe4"] {
             assert_eq!(values(bytes), ["a|ä"]);
         }
-        assert_eq!(values("\u{200b}a\u{a0}=\u{a0}1".as_bytes()), ["a|1"], "as pasted from a web page");
-        assert_eq!(values("a=1\u{a0}2\u{200b}".as_bytes()), ["a|1\u{a0}2\u{200b}"], "a password stays as it is");
+    }
+
+    #[test]
+    fn text_pasted_from_a_web_page_is_read_as_it_looks() {
+        let text = "\u{200b}# a \\\n\u{200b} b\u{a0}=\u{a0}1\u{200b}\n\u{feff}c=2";
+        assert_eq!(values(text.as_bytes()), ["b|1", "c|2"]);
+    }
+
+    #[test]
+    fn a_password_keeps_its_invisible_characters() {
+        let password = "\u{a0}1\u{a0}2\u{200b}";
+        assert_eq!(values(format!("sasl.password= {password} ").as_bytes()), [format!("sasl.password|{password}")]);
+        let jaas = format!("M required password=\"{password}\";");
+        assert_eq!(values(format!("a={jaas}\u{200b}").as_bytes()), [format!("a|{jaas}")]);
     }
 }

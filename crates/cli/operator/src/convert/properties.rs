@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use java_properties::{LineContent, PropertiesIter};
+use kafka_client::encoding::{decode_properties, trim_property, without_invisible};
 
 use super::draft::Draft;
 
@@ -17,7 +18,10 @@ pub(super) struct Property {
     pub name: String,
     /// Counted from 1.
     pub line: usize,
+    /// The value as it looks, without invisible characters.
     text: String,
+    /// The value as Kafka reads it.
+    exact_text: String,
 }
 
 impl Property {
@@ -43,7 +47,7 @@ impl Property {
     pub(super) fn free_text(&self) -> Result<&str, String> {
         match PLACEHOLDERS.iter().any(|mark| self.text.contains(mark)) {
             true => Err(format!("{} {UNRESOLVED}", self.origin())),
-            false => Ok(&self.text),
+            false => Ok(&self.exact_text),
         }
     }
 
@@ -69,9 +73,7 @@ pub(super) struct Properties(BTreeMap<String, Property>);
 
 impl Properties {
     pub(super) fn read(bytes: &[u8], draft: &mut Draft) -> Result<Properties, String> {
-        let text =
-            kafka_client::encoding::decode(bytes).map_err(|why| format!("{why}; name a broker's server.properties"))?;
-        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let text = decode_properties(bytes).map_err(|why| format!("{why}; name a broker's server.properties"))?;
         let lines: Vec<&str> = text.lines().collect();
         // The parser reads UTF-8 only after a byte order mark, and loses a last line that ends with a backslash.
         let input = format!("\u{feff}{}\n\n", mend_continuations(&lines).join("\n"));
@@ -86,7 +88,10 @@ impl Properties {
                 },
             };
             let LineContent::KVPair(name, text) = content else { continue };
-            let property = Property { name: name.clone(), line, text: text.trim().to_owned() };
+            let name = without_invisible(&name).trim().to_owned();
+            let exact_text = trim_property(&name, &text).to_owned();
+            let text = without_invisible(&text).trim().to_owned();
+            let property = Property { name: name.clone(), line, text, exact_text };
             if let Some(earlier) = properties.insert(name, property) {
                 draft.discard(&earlier, "a later line sets it again");
             }

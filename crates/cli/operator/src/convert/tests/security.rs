@@ -105,3 +105,9 @@ fn a_secret_stands_only_in_its_own_setting() {
     draft.hide_secrets();
     assert!(!super::report::file(&draft).contains("hush"));
 }
+
+#[test]
+fn a_password_keeps_its_invisible_characters() {
+    let password = "hush\u{a0}2\u{200b}";
+    Converted::of(SECURED.replace("hush-2", password)).has(&[&format!(r#""ssl.keystore.password" = "{password}""#)]);
+}
