@@ -105,10 +105,11 @@ impl Value for Progress {
         unfinished.shrink_to_fit();
         let progress = Progress { start_offset, end_offset, unfinished, lineage };
         if progress.has_ordered_ranges() {
-            Ok(progress)
-        } else {
-            Err(Malformed("the unfinished offsets are out of order"))
+            return Ok(progress);
         }
+        // No broker writes such ranges. If the record were skipped, the group would start anew and could miss records,
+        // so it gets all of them again instead.
+        Ok(Progress::starting_at(start_offset.min(end_offset)))
     }
 
     fn write(&self, out: &mut Vec<u8>) {
