@@ -220,7 +220,7 @@ impl Known {
     fn assert_totals(&self) {
         let bytes = || self.producers.values().map(Producer::bytes).sum::<usize>();
         debug_assert_eq!(self.bytes, bytes(), "the memory of the producers");
-        debug_assert!(self.lists_open_transactions(), "{self:?}");
+        debug_assert!(self.lists_open_transactions(), "the index has the open transactions of the producers");
     }
 
     /// Whether the index of open transactions has exactly those of the producers.

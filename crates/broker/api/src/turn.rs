@@ -24,10 +24,10 @@ pub(crate) fn in_turn<R: Authorize<Answer: Response> + 'static>(
         let mut turn = Turn::begin(&context, body, decoded_bytes).await?;
         let mut answer = loop {
             let answer = runtime::named(name, pin!(authorize::serve(&context, turn.take_body(), handler))).await?;
-            let Some(lacking_bytes) = turn.reserve_response(&answer).await else { break answer };
+            let Some(response_bytes) = turn.reserve_response(&answer).await else { break answer };
             // No budget would pay for the answer during the wait.
             drop(answer);
-            context.reserve_again(lacking_bytes).await;
+            context.reserve_again(response_bytes).await;
         };
         answer.fill_in_throttle_time(&context);
         let response = answer.into_encoded(&context.broker, context.header);
