@@ -49,19 +49,19 @@ pub(super) fn gather(process: &ProcessConfig, has_named_listeners: bool) -> Netw
 fn port_state(address: SocketAddr) -> PortState {
     let Err(error) = TcpListener::bind(address) else { return PortState::Free };
     match error.kind() {
-        ErrorKind::AddrInUse => PortState::Held(holder(address.port())),
+        ErrorKind::AddrInUse => PortState::Held(holder(address)),
         ErrorKind::AddrNotAvailable => PortState::NotLocal,
         ErrorKind::PermissionDenied => PortState::Privileged,
         _ => PortState::Other(error.to_string()),
     }
 }
 
-/// The id and the name of the process that listens on `port`, if this user may see its descriptors.
-fn holder(port: u16) -> Option<(u32, String)> {
+/// The id and the name of the process that listens on `address`, if this user may see its descriptors.
+fn holder(address: SocketAddr) -> Option<(u32, String)> {
     const LISTENING: &str = "0A";
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| read(path).unwrap_or_default());
     let socket = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, local, _, LISTENING, _, _, _, _, _, inode, ..] if local.ends_with(&format!(":{port:04X}")) => {
+        [_, local, _, LISTENING, _, _, _, _, _, inode, ..] if overlap(parse_proc_address(local)?, address) => {
             Some(PathBuf::from(format!("socket:[{inode}]")))
         }
         _ => None,
@@ -73,6 +73,29 @@ fn holder(port: u16) -> Option<(u32, String)> {
         descriptors.filter_map(|it| fs::read_link(it.path()).ok()).find(|target| sockets.contains(target))?;
         Some((pid, read(process.path().join("comm"))?))
     })
+}
+
+/// Parses an address of /proc/net/tcp or tcp6. The kernel prints each four bytes of the IP address as a native number.
+fn parse_proc_address(text: &str) -> Option<SocketAddr> {
+    let (ip, port) = text.split_once(':')?;
+    let mut bytes = Vec::new();
+    for start in (0..ip.len()).step_by(8) {
+        bytes.extend(u32::from_str_radix(ip.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
+    }
+    let ip = match <[u8; 4]>::try_from(bytes) {
+        Ok(v4) => IpAddr::from(v4),
+        Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
+    };
+    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
+}
+
+/// Whether a listener on one of these addresses keeps others from listening on the second.
+fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
+    let [first_ip, second_ip] = [first, second].map(|address| address.ip().to_canonical());
+    // The wildcard of IPv6 also covers IPv4.
+    let covers =
+        |wide: IpAddr, other: IpAddr| wide == other || wide.is_unspecified() && (wide.is_ipv6() || other.is_ipv4());
+    first.port() == second.port() && (covers(first_ip, second_ip) || covers(second_ip, first_ip))
 }
 
 fn resolve(host: &str) -> Result<Vec<IpAddr>, String> {
@@ -119,4 +142,26 @@ fn connect(addresses: &[IpAddr], port: u16) -> Reach {
         }
     }
     reach
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listener_on_another_address_does_not_hold_the_port() {
+        let listener = TcpListener::bind("127.0.0.2:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let holds = |ip: &str| {
+            holder(SocketAddr::new(ip.parse().unwrap(), port)).is_some_and(|(pid, _)| pid == std::process::id())
+        };
+        assert_eq!(["127.0.0.2", "::ffff:127.0.0.2", "0.0.0.0", "::"].map(holds), [true; 4]);
+        assert_eq!(["127.0.0.3", "::1"].map(holds), [false; 2]);
+    }
+
+    #[test]
+    fn the_kernels_addresses_are_read() {
+        assert_eq!(parse_proc_address("00000000000000000000000001000000:2384"), "[::1]:9092".parse().ok());
+        assert_eq!(parse_proc_address("local_address"), None);
+    }
 }
