@@ -11,7 +11,7 @@ use crate::terminal::show;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Task {
-    /// Lists the settings that were given at the start or changed since
+    /// Lists the settings that were set at the start or changed since
     List {
         /// Also lists the settings that have their defaults
         #[arg(long)]
