@@ -45,6 +45,7 @@ impl Patience {
     ) -> Result<T, CloseCause> {
         let begun = rt.now();
         let (mut moved, mut moved_at) = (moved_bytes(), begun);
+        let mut was_wanted = false;
         loop {
             rt.sleep(limits::HOLDING_CROWDED_MAX).await;
             let now = rt.now();
@@ -53,8 +54,13 @@ impl Patience {
             }
             let is_late = now.since(moved_at) >= limits::HOLDING_MAX || now.since(begun) >= limits::TRICKLING_MAX;
             let is_crowded = self.ran_out.get().is_some_and(|at| now.since(at) < limits::HOLDING_MAX);
-            // The delay of a handler may not be the client's doing.
-            if (is_late || is_crowded && moved_at < now && delay != Delay::Handling) && is_wanted() {
+            let is_due = match delay {
+                // A handler may have spent its time in a budget's queue, and have got its memory only a moment ago.
+                Delay::Handling => is_late && was_wanted,
+                Delay::Sending | Delay::Reading => is_late || is_crowded && moved_at < now,
+            };
+            was_wanted = is_wanted();
+            if is_due && was_wanted {
                 if is_late {
                     self.run_out(now);
                 }
@@ -99,5 +105,19 @@ mod tests {
             seconds
         });
         assert_eq!(seconds, [10, 1, 10, 60, 99]);
+    }
+
+    #[test]
+    fn a_handler_that_gets_its_memory_after_a_long_wait_may_use_it() {
+        let runtime = runtime::sim::SimRuntime::new(1);
+        let (_, rt) = runtime.new_executor("shard");
+        let seconds = run(&runtime, &rt.clone(), &SimDisk::new(1, SimDiskOptions::default()), async move {
+            let begun = rt.now();
+            let elapsed = || rt.now().since(begun).as_secs();
+            let is_wanted = || [12, 20, 21].contains(&elapsed());
+            Patience::default().ends::<()>(&rt, Delay::Handling, is_wanted, || 0).await.expect_err("it is closed");
+            elapsed()
+        });
+        assert_eq!(seconds, 21);
     }
 }
