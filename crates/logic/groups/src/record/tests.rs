@@ -142,14 +142,14 @@ fn a_record_that_ends_early_is_malformed() {
 }
 
 #[test]
-fn share_progress_with_impossible_ranges_goes_back_to_its_start() {
+fn share_progress_with_impossible_ranges_goes_back_to_the_first_record() {
     use model::share::{Progress, Unfinished};
     let cases = [([2..4, 4..10], true), ([2..4, 5..5], false), ([5..6, 2..4], false), ([2..4, 5..11], false)];
     for (ranges, is_valid) in cases {
         let unfinished = ranges.map(|offsets| Unfinished { offsets, deliveries: 1 }).into();
         let progress = Progress { start_offset: 2, end_offset: 10, unfinished, ..Progress::default() };
         let read = value::read::<Progress>(Some(&value::write(&progress)));
-        assert_eq!(read, Ok(Some(if is_valid { progress } else { Progress::starting_at(2) })));
+        assert_eq!(read, Ok(Some(if is_valid { progress } else { Progress::starting_at(0) })));
     }
 }
 

@@ -107,9 +107,9 @@ impl Value for Progress {
         if progress.has_ordered_ranges() {
             return Ok(progress);
         }
-        // No broker writes such ranges. If the record were skipped, the group would start anew and could miss records,
-        // so it gets all of them again instead.
-        Ok(Progress::starting_at(start_offset.min(end_offset)))
+        // No broker writes such ranges, so none of these offsets can be trusted. If the record were skipped, the group
+        // could start anew at the log's end. It gets the whole partition again instead.
+        Ok(Progress::starting_at(0))
     }
 
     fn write(&self, out: &mut Vec<u8>) {
