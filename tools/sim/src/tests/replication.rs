@@ -1,9 +1,11 @@
 //! Tests of replication with broker crashes and broken streams.
 
+use std::time::Duration;
+
 use kafka_protocol::ResponseError::{
     NetworkException, NotEnoughReplicas, NotEnoughReplicasAfterAppend, NotLeaderOrFollower,
 };
-use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use records::batch::{BatchBuilder, NewRecord};
 
 use crate::client::rpc::{self, PRODUCE_VERSION};
@@ -154,6 +156,34 @@ fn a_leader_whose_followers_are_gone_refuses_and_resumes_when_they_return() {
     cluster.until("two are enough", |it| it.produce(1, 0, b"two", ALL).is_ok());
     cluster.start(3);
     cluster.until_equal(0);
+}
+
+/// After a gap in the network, a client with few retries may be back before the followers.
+#[test]
+fn a_leader_without_a_controller_takes_a_second_to_refuse_and_stores_nothing_behind() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    cluster.create_topic(1, &[1, 2, 3], &[MIN_TWO]);
+    cluster.produce_batch(1, 0, 1);
+    [2, 3].into_iter().for_each(|broker| cluster.crash(broker, Crash::Kill));
+    assert_eq!(cluster.produce(1, 0, b"alone", ALL), Err(NotEnoughReplicasAfterAppend));
+    cluster.pass(5 * SECOND);
+    for (timeout_ms, expected_ms) in [(30_000, 1_000), (300, 300)] {
+        let begun_ns = cluster.now_ns();
+        let error_code = cluster.run(async move |console| {
+            let batch = || BatchBuilder::new(0).with(NewRecord::value(b"record")).build();
+            let request = |acks| rpc::produce(TOPIC, 0, batch(), acks).with_timeout_ms(timeout_ms);
+            let mut wire = console.connect(1).await.expect("it listens");
+            wire.send(&request(ALL), PRODUCE_VERSION).await.expect("it is open");
+            console.rt.sleep(Duration::from_millis(100)).await;
+            wire.send_without_response(&request(0), PRODUCE_VERSION).await.expect("it is open");
+            let response = wire.receive::<ProduceRequest>(PRODUCE_VERSION).await.expect("it answers");
+            rpc::produced(response).expect("it has one").error_code
+        });
+        assert_eq!(error_code, NotEnoughReplicas.code());
+        assert_eq!((cluster.now_ns() - begun_ns) / (100 * MS), expected_ms / 100);
+    }
+    cluster.pass(SECOND);
+    assert_eq!(cluster.log(1, 0).end_offset, 2);
 }
 
 /// Connections break at random points, also inside a frame. Every answer must be true, and in the end all logs must be

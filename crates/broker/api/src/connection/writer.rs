@@ -1,6 +1,7 @@
 //! Writes responses in request order. Consecutive responses that are ready are combined into one write.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future::{or, poll_once};
@@ -11,6 +12,7 @@ use crate::broker::Broker;
 use crate::connection::patience::{Delay, Patience};
 use crate::connection::responses::{InFlight, RequestPermits};
 use crate::connection::{CloseCause, Connection, ahead};
+use crate::wire::response::CloseAfter;
 use crate::{EncodedResponse, Pending};
 
 const RESPONSES_PER_WRITE_MAX: usize = 32;
@@ -45,11 +47,16 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Drops the unanswered requests. A request whose data other shards have yet to store keeps its memory until the
-    /// data is stored, or else a client could escape the memory budget by reconnecting. Returns whether all requests
-    /// were answered, so that the connection may move to another shard.
-    pub(super) fn close(self) -> bool {
-        let unanswered = self.next.into_iter().chain(self.connection.responses.close());
+    /// Returns whether all requests were answered, so that the connection may move to another shard.
+    pub(super) fn close(mut self) -> bool {
+        self.drop_unanswered();
+        self.has_answered_all
+    }
+
+    /// Also ends the reader. A request whose data other shards have yet to store keeps its memory until the data is
+    /// stored, or else a client could escape the memory budget by reconnecting.
+    fn drop_unanswered(&mut self) {
+        let unanswered = self.next.take().into_iter().chain(self.connection.responses.close());
         for mut request in unanswered.filter(|it| it.pending.holds_own_permits()) {
             self.broker.rt.spawn(async move {
                 drop((&mut request.pending).await);
@@ -57,7 +64,14 @@ impl<'a> Writer<'a> {
             });
         }
         self.connection.session.held.release();
-        self.has_answered_all
+    }
+
+    /// Delays the connection's last response. The client knows nothing of it yet and goes on sending, so batches that
+    /// were still read could overtake a refused one.
+    async fn hold_back(&mut self, delay: Duration) {
+        self.drop_unanswered();
+        self.out.held.pop();
+        self.broker.rt.sleep(delay).await;
     }
 
     /// Waits for the first response, then adds it and the ready responses that follow it to the batch. Returns whether
@@ -91,8 +105,12 @@ impl<'a> Writer<'a> {
             out.bytes += frame.iter().map(Bytes::len).sum::<usize>();
             out.has_backlog |= is_backlog;
             out.frames.extend(frame);
+            let is_full = out.held.len() >= RESPONSES_PER_WRITE_MAX || out.bytes >= limits::RESPONSE_BYTES_PER_WRITE;
+            if let CloseAfter::Redirect { delay: Some(delay) } = close_after {
+                Box::pin(self.hold_back(delay)).await;
+            }
             close_after.ensure_stays_open(connection.opened)?;
-            if out.held.len() >= RESPONSES_PER_WRITE_MAX || out.bytes >= limits::RESPONSE_BYTES_PER_WRITE {
+            if is_full {
                 return Ok(true);
             }
             self.next = connection.responses.take();

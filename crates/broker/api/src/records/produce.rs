@@ -15,6 +15,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_response::{
@@ -23,7 +24,7 @@ use kafka_protocol::messages::produce_response::{
 use kafka_protocol::protocol::StrBytes;
 use mesh::ReplyFuture;
 use mesh::message::{ProduceError, ProducePart, ShardProduce};
-use model::{PartitionId, ShardId};
+use model::{Monotonic, PartitionId, ShardId};
 use replication::Acks;
 use smallvec::SmallVec;
 
@@ -39,6 +40,8 @@ pub(crate) use request::Request;
 
 /// First version whose responses name the leader if it is another broker.
 const LEADER_HINTS_SINCE: i16 = 10;
+/// The longest [`Pending::redirect_delay`]. Two of them outlast the time that brokers need to find each other again.
+const REDIRECT_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// A produce request that has handed its batches to their shards and is waiting for the acknowledgements.
 pub(crate) struct Pending {
@@ -49,6 +52,7 @@ pub(crate) struct Pending {
     /// are queued for other shards.
     acks: Acks,
     pause_ms: i32,
+    deadline: Monotonic,
     /// `None` once the response has been taken.
     draft: Option<Draft>,
     /// The errors of the shards so far.
@@ -191,6 +195,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         header,
         acks,
         pause_ms: context.pause_ms(),
+        deadline,
         draft: Some(draft),
         errors: Vec::new(),
         calls,
@@ -232,7 +237,8 @@ impl Pending {
         };
         let endpoints = if self.errors.is_empty() { Vec::new() } else { self.describe_errors(&mut draft) };
         draft.error_codes().for_each(|code| self.broker.metrics.error(code));
-        let close_after = if self.redirects() { CloseAfter::Redirect } else { CloseAfter::No };
+        let close_after =
+            if self.redirects() { CloseAfter::Redirect { delay: self.redirect_delay() } } else { CloseAfter::No };
         Poll::Ready(Ok(EncodedResponse {
             frame: draft.finish(self.pause_ms, &endpoints)?,
             close_after,
@@ -249,6 +255,15 @@ impl Pending {
             matches!(error, Some(ResponseError::NotEnoughReplicas | ResponseError::NotEnoughReplicasAfterAppend))
         });
         lacks_replicas && (self.broker.image().controller().is_none() || self.broker.is_outdated())
+    }
+
+    /// How long to hold the response back if a leader without a controller has refused a batch at once. After a gap in
+    /// the network, a client may be back before the followers, and would use up its retries in a moment: sarama has
+    /// three. The delay grows with the outage, so that it hardly slows the move of clients to a new leader.
+    fn redirect_delay(&self) -> Option<Duration> {
+        self.errors.iter().find(|(_, error)| *error == ProduceError::NotEnoughReplicas)?;
+        let (lost_at, now) = (self.broker.shard.cx.view.controller_lost_for(Duration::ZERO)?, self.broker.rt.now());
+        Some((now.since(lost_at) / 3).min(REDIRECT_DELAY_MAX).min(self.deadline.since(now)))
     }
 
     /// Also names the leader of each partition that this broker does not lead, and returns their addresses (KIP-951).

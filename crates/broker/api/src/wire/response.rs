@@ -1,5 +1,7 @@
 //! Encodes what a handler returns, and counts the errors in it.
 
+use std::time::Duration;
+
 use kafka_protocol::protocol::{Encodable, HeaderVersion};
 use model::Monotonic;
 
@@ -87,8 +89,11 @@ pub(crate) enum CloseAfter {
     #[default]
     No,
     FailedLogin,
-    /// Close the connection, so that the client looks for another broker.
-    Redirect,
+    /// Close the connection, so that the client looks for another broker. With a `delay`, the response waits for that
+    /// long, and the connection takes no more requests meanwhile.
+    Redirect {
+        delay: Option<Duration>,
+    },
     /// Like `Redirect`, but only if the connection was opened before this time. A client that has reconnected since
     /// then stays.
     IfOpenedBefore(Monotonic),
@@ -99,7 +104,7 @@ impl CloseAfter {
         match self {
             CloseAfter::No => Ok(()),
             CloseAfter::IfOpenedBefore(time) if opened >= time => Ok(()),
-            CloseAfter::Redirect | CloseAfter::IfOpenedBefore(_) => Err(Close::Redirected),
+            CloseAfter::Redirect { .. } | CloseAfter::IfOpenedBefore(_) => Err(Close::Redirected),
             CloseAfter::FailedLogin => Err(Close::LoginFailed),
         }
     }
