@@ -7,15 +7,34 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
     decode_exactly(bytes).map(|text| without_invisible(&text))
 }
 
-/// Reads a properties file, and ends each line with `\n`. Only the indentation loses its invisible characters, because a
-/// value may hold a password.
+/// Reads a properties file, and ends each line with `\n`. A line loses its invisible characters only in front of the
+/// value, which may hold a password.
 pub fn decode_properties(bytes: &[u8]) -> Result<String, String> {
     let text = decode_exactly(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
-    let with_plain_indentation = |line: &str| {
-        let (indentation, rest) = line.split_at(line.len() - line.trim_start_matches(is_blank).len());
-        format!("{}{rest}\n", without_invisible(indentation))
-    };
-    Ok(text.lines().map(with_plain_indentation).collect())
+    let (mut decoded, mut continues_value) = (String::new(), false);
+    for line in text.lines() {
+        let content = line.trim_start_matches(is_blank);
+        let rest = if continues_value { content } else { after_name(content) };
+        decoded.extend([&without_invisible(&line[..line.len() - rest.len()]), rest, "\n"]);
+        let is_comment = !continues_value && content.starts_with(['#', '!']);
+        continues_value = !is_comment && is_continued(content);
+    }
+    Ok(decoded)
+}
+
+/// Whether a line of properties ends with a backslash that is not escaped, perhaps with blanks behind it.
+pub fn is_continued(line: &str) -> bool {
+    line.trim_end_matches(is_blank).bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
+}
+
+/// What follows a property's name: the separator `=` or `:` and the value, or else all behind the first blank.
+fn after_name(line: &str) -> &str {
+    const SEPARATORS: [char; 2] = ['=', ':'];
+    let rest = line.trim_start_matches(|it: char| !it.is_whitespace() && !SEPARATORS.contains(&it));
+    match rest.trim_start_matches(is_blank) {
+        separated if separated.starts_with(SEPARATORS) => separated,
+        _ => rest.strip_prefix(is_blank).unwrap_or(rest),
+    }
 }
 
 /// Removes the blanks around a property's value. A password loses only those of ASCII, as it does in Kafka's tools.
@@ -28,7 +47,8 @@ pub fn without_invisible(text: &str) -> String {
     text.replace(ZERO_WIDTH, "").replace('\u{a0}', " ")
 }
 
-fn is_blank(character: char) -> bool {
+/// Whether a character is white space or invisible.
+pub fn is_blank(character: char) -> bool {
     character.is_whitespace() || ZERO_WIDTH.contains(&character)
 }
 

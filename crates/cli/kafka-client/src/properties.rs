@@ -21,8 +21,9 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
             continue;
         }
         let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+        // Behind a literal value that ends with a backslash, the decoder has taken this name for a value.
         let name = without_invisible(name).trim().to_owned();
-        let rest = rest.trim_start();
+        let rest = rest.trim_ascii_start();
         let mut value = rest.strip_prefix(['=', ':']).unwrap_or(rest).to_owned();
         if !is_literal(&name) {
             while value.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
@@ -88,6 +89,7 @@ mod tests {
     #[test]
     fn librdkafkas_values_have_no_escapes() {
         assert_eq!(values(b"sasl.password=a\\u#=\\\nb=1"), ["sasl.password|a\\u#=\\", "b|1"]);
+        assert_eq!(values("sasl.password=a\\\nb\u{a0}=1".as_bytes()), ["sasl.password|a\\", "b|1"]);
     }
 
     #[test]
@@ -100,14 +102,15 @@ mod tests {
 
     #[test]
     fn text_pasted_from_a_web_page_is_read_as_it_looks() {
-        let text = "\u{200b}# a \\\n\u{200b} b\u{a0}=\u{a0}1\u{200b}\n\u{feff}c=2";
-        assert_eq!(values(text.as_bytes()), ["b|1", "c|2"]);
+        let text = "\u{200b}# a \\\n\u{200b} b\u{a0}=\u{a0}1\u{200b}\n\u{feff}c\u{200b}=2\nd\u{a0}x:3";
+        assert_eq!(values(text.as_bytes()), ["b|1", "c|2", "d|x:3"]);
     }
 
     #[test]
     fn a_password_keeps_its_invisible_characters() {
         let password = "\u{a0}1\u{a0}2\u{200b}";
         assert_eq!(values(format!("sasl.password= {password} ").as_bytes()), [format!("sasl.password|{password}")]);
+        assert_eq!(values("a.password=1\\\n 2\u{a0}3".as_bytes()), ["a.password|12\u{a0}3"]);
         let jaas = format!("M required password=\"{password}\";");
         assert_eq!(values(format!("a={jaas}\u{200b}").as_bytes()), [format!("a|{jaas}")]);
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use java_properties::{LineContent, PropertiesIter};
-use kafka_client::encoding::{decode_properties, trim_property, without_invisible};
+use kafka_client::encoding::{decode_properties, is_blank, is_continued, trim_property, without_invisible};
 
 use super::draft::Draft;
 
@@ -88,7 +88,6 @@ impl Properties {
                 },
             };
             let LineContent::KVPair(name, text) = content else { continue };
-            let name = without_invisible(&name).trim().to_owned();
             let exact_text = trim_property(&name, &text).to_owned();
             let text = without_invisible(&text).trim().to_owned();
             let property = Property { name: name.clone(), line, text, exact_text };
@@ -140,5 +139,26 @@ pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
 /// Removes blanks after a backslash if the next line is indented: they would cut a list short.
 fn mend_continuations<'a>(lines: &[&'a str]) -> Vec<&'a str> {
     let is_indented = |index: usize| lines.get(index).is_some_and(|line| line.starts_with([' ', '\t']));
-    lines.iter().enumerate().map(|(index, line)| if is_indented(index + 1) { line.trim_end() } else { line }).collect()
+    let mend = |(index, &line): (usize, &&'a str)| {
+        if is_continued(line) && is_indented(index + 1) { line.trim_end_matches(is_blank) } else { line }
+    };
+    lines.iter().enumerate().map(mend).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invisible_characters_are_removed_everywhere_but_in_a_password() {
+        for (text, expected) in [
+            ("a.password=x\u{a0}\n b=1", ["a.password|x\u{a0}", "b|1"]),
+            ("a.password \u{a0}x\nb\u{a0}1", ["a.password|\u{a0}x", "b|1"]),
+            ("a.password=x\\\\\nb\u{a0}=\u{a0}1", ["a.password|x\\", "b|1"]),
+            ("a=1,\\\u{200b}\n 2\nb\u{200b}=1", ["a|1,2", "b|1"]),
+        ] {
+            let properties = Properties::read(text.as_bytes(), &mut Draft::default()).unwrap();
+            assert_eq!(Vec::from_iter(properties.iter().map(|it| format!("{}|{}", it.name, it.exact_text))), expected);
+        }
+    }
 }
