@@ -184,8 +184,8 @@ pub(super) enum Listener {
 
 pub(super) enum PortState {
     Free,
-    /// By this process, if this user may see it: its id and its name.
-    Held(Option<(u32, String)>),
+    /// By these processes, as far as this user may see them: their ids and names. A wildcard address can have several.
+    Held(Vec<(u32, String)>),
     /// No interface of this machine has the address.
     NotLocal,
     /// The host that it binds to has no address.

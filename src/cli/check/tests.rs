@@ -211,11 +211,15 @@ fn a_drive_is_judged_by_its_speed_if_that_is_known() {
 
 #[test]
 fn only_the_broker_of_the_data_directory_may_hold_its_ports() {
-    for (holder, broker, level) in
-        [(Some(7), Some(7), Fine), (None, Some(7), Fine), (Some(8), Some(7), Failure), (None, None, Failure)]
-    {
+    for (holders, broker, level) in [
+        (&[7][..], Some(7), Fine),
+        (&[], Some(7), Fine),
+        (&[8], Some(7), Failure),
+        (&[7, 8], Some(7), Failure),
+        (&[], None, Failure),
+    ] {
         finds("Kafka port", level, "is held", |it| {
-            it.network.ports[0].state = PortState::Held(holder.map(|pid| (pid, "name".into())));
+            it.network.ports[0].state = PortState::Held(holders.iter().map(|pid| (*pid, "name".into())).collect());
             dir(it).broker_pid = broker;
         });
     }

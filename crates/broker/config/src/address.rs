@@ -76,6 +76,13 @@ impl fmt::Display for Advertised {
     }
 }
 
+/// Whether two listeners want the same port on some address. `::` takes IPv4 too.
+pub fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    let covers = |wide: IpAddr, it: IpAddr| wide == it || wide.is_unspecified() && (wide.is_ipv6() || it.is_ipv4());
+    let (one_ip, other_ip) = (one.ip().to_canonical(), other.ip().to_canonical());
+    one.port() != 0 && one.port() == other.port() && (covers(one_ip, other_ip) || covers(other_ip, one_ip))
+}
+
 /// Parses the address that a listener binds to. An IPv6 address may be in brackets.
 pub(super) fn parse_bind(text: &str) -> Result<IpAddr, String> {
     if let Some(host) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {

@@ -15,11 +15,10 @@
 //!   `advertised-addr` to fix this.
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use metadata::controller::group_configs::{Bounded, HEARTBEATS, NUMBERS};
 
-use super::address::Advertised;
+use super::address::{Advertised, overlap};
 use super::broker::{BrokerConfig, ReadPolicy};
 use super::cluster::Peer;
 use super::process::{Conflict, Machine, ProcessConfig};
@@ -238,14 +237,6 @@ impl Review {
             self.doubt("follower.read.policy", why, "leave one of them out");
         }
     }
-}
-
-/// Whether two listeners want the same port on some address. `::` takes IPv4 too.
-fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
-    let covers = |wide: SocketAddr, it: SocketAddr| wide.ip().is_unspecified() && (wide.is_ipv6() || it.is_ipv4());
-    one.port() != 0
-        && one.port() == other.port()
-        && (one.ip() == other.ip() || covers(one, other) || covers(other, one))
 }
 
 #[cfg(test)]

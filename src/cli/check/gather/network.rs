@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSoc
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use config::address::Advertised;
+use config::address::{Advertised, overlap};
 use config::cluster::ClusterConfig;
 use config::process::ProcessConfig;
 use futures_lite::future::block_on;
@@ -49,15 +49,15 @@ pub(super) fn gather(process: &ProcessConfig, has_named_listeners: bool) -> Netw
 fn port_state(address: SocketAddr) -> PortState {
     let Err(error) = TcpListener::bind(address) else { return PortState::Free };
     match error.kind() {
-        ErrorKind::AddrInUse => PortState::Held(holder(address)),
+        ErrorKind::AddrInUse => PortState::Held(holders(address)),
         ErrorKind::AddrNotAvailable => PortState::NotLocal,
         ErrorKind::PermissionDenied => PortState::Privileged,
         _ => PortState::Other(error.to_string()),
     }
 }
 
-/// The id and the name of the process that listens on `address`, if this user may see its descriptors.
-fn holder(address: SocketAddr) -> Option<(u32, String)> {
+/// The ids and names of the processes that listen on `address`, as far as this user may see their descriptors.
+fn holders(address: SocketAddr) -> Vec<(u32, String)> {
     const LISTENING: &str = "0A";
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|path| read(path).unwrap_or_default());
     let socket = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -67,12 +67,13 @@ fn holder(address: SocketAddr) -> Option<(u32, String)> {
         _ => None,
     };
     let sockets: Vec<PathBuf> = tables.iter().flat_map(|table| table.lines()).filter_map(socket).collect();
-    fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
+    let holder = |process: fs::DirEntry| {
         let pid = process.file_name().to_str()?.parse().ok()?;
         let descriptors = fs::read_dir(process.path().join("fd")).ok()?.flatten();
         descriptors.filter_map(|it| fs::read_link(it.path()).ok()).find(|target| sockets.contains(target))?;
         Some((pid, read(process.path().join("comm"))?))
-    })
+    };
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(holder).collect()
 }
 
 /// Parses an address of /proc/net/tcp or tcp6. The kernel prints each four bytes of the IP address as a native number.
@@ -87,15 +88,6 @@ fn parse_proc_address(text: &str) -> Option<SocketAddr> {
         Err(bytes) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
     };
     Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
-}
-
-/// Whether a listener on one of these addresses keeps others from listening on the second.
-fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
-    let [first_ip, second_ip] = [first, second].map(|address| address.ip().to_canonical());
-    // The wildcard of IPv6 also covers IPv4.
-    let covers =
-        |wide: IpAddr, other: IpAddr| wide == other || wide.is_unspecified() && (wide.is_ipv6() || other.is_ipv4());
-    first.port() == second.port() && (covers(first_ip, second_ip) || covers(second_ip, first_ip))
 }
 
 fn resolve(host: &str) -> Result<Vec<IpAddr>, String> {
@@ -153,7 +145,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.2:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let holds = |ip: &str| {
-            holder(SocketAddr::new(ip.parse().unwrap(), port)).is_some_and(|(pid, _)| pid == std::process::id())
+            holders(SocketAddr::new(ip.parse().unwrap(), port)).iter().any(|(pid, _)| *pid == std::process::id())
         };
         assert_eq!(["127.0.0.2", "::ffff:127.0.0.2", "0.0.0.0", "::"].map(holds), [true; 4]);
         assert_eq!(["127.0.0.3", "::1"].map(holds), [false; 2]);

@@ -32,19 +32,19 @@ fn port(Port { listener, address, state }: &Port, broker_pid: Option<u32>) -> Fi
     let failure = |why: &str, remedy: String| Finding::failure(subject, format!("{address} {why}"), remedy);
     match state {
         PortState::Free => Finding::ok(subject, format!("{address} is free")),
-        PortState::Held(Some((pid, _))) if Some(*pid) == broker_pid => {
-            Finding::ok(subject, format!("{address} is held by the running broker"))
-        }
-        PortState::Held(Some((pid, name))) => {
-            failure(&format!("is held by {name} (process {pid})"), format!("stop that, or change {port_setting}"))
-        }
-        PortState::Held(None) if broker_pid.is_some() => {
-            Finding::ok(subject, format!("{address} is held, probably by the running broker"))
-        }
-        PortState::Held(None) => failure(
-            "is held by another process",
-            format!("stop that (`sudo ss -ltnp sport = {}` names it), or change {port_setting}", address.port()),
-        ),
+        PortState::Held(holders) => match holders.iter().find(|(pid, _)| Some(*pid) != broker_pid) {
+            Some((pid, name)) => {
+                failure(&format!("is held by {name} (process {pid})"), format!("stop that, or change {port_setting}"))
+            }
+            None if !holders.is_empty() => Finding::ok(subject, format!("{address} is held by the running broker")),
+            None if broker_pid.is_some() => {
+                Finding::ok(subject, format!("{address} is held, probably by the running broker"))
+            }
+            None => failure(
+                "is held by another process",
+                format!("stop that (`sudo ss -ltnp sport = {}` names it), or change {port_setting}", address.port()),
+            ),
+        },
         PortState::NotLocal => failure(
             "is no address of this machine",
             format!("set {address_setting} to one of `ip address`, or to 0.0.0.0"),
