@@ -207,16 +207,16 @@ impl Tree {
     /// The files under `path` whose names are durable, with their durable contents.
     pub(super) fn durable_files(&self, path: &Path, zero_blocks_max: u64) -> BTreeMap<PathBuf, Vec<u8>> {
         let mut found = BTreeMap::new();
-        let mut todo = vec![(PathBuf::from("/"), ROOT)];
+        assert!(path.is_absolute(), "{} is relative", path.display());
+        let top = path.iter().skip(1).try_fold(ROOT, |dir, name| match &self.nodes[&dir] {
+            Node::Dir { durable, .. } => durable.get(name.to_str()?).copied(),
+            Node::File(_) => None,
+        });
+        let mut todo = Vec::from_iter(top.map(|node| (path.to_owned(), node)));
         while let Some((name, node)) = todo.pop() {
             match &self.nodes[&node] {
-                Node::File(file) if name.starts_with(path) => {
-                    found.insert(name, file.durable_contents(zero_blocks_max));
-                }
-                Node::Dir { durable, .. } if name.starts_with(path) || path.starts_with(&name) => {
-                    todo.extend(durable.iter().map(|(entry, node)| (name.join(entry), *node)));
-                }
-                Node::File(_) | Node::Dir { .. } => {}
+                Node::File(file) => _ = found.insert(name, file.durable_contents(zero_blocks_max)),
+                Node::Dir { durable, .. } => todo.extend(durable.iter().map(|(entry, node)| (name.join(entry), *node))),
             }
         }
         found
@@ -353,6 +353,10 @@ impl Tree {
     /// Tells whether a node is reachable from the root. If `ever` is set, includes nodes that could reappear after a
     /// crash.
     fn reachable(&self, ever: bool) -> impl Fn(&NodeId) -> bool + use<> {
+        let mut changed_in: BTreeMap<NodeId, Vec<NodeId>> = BTreeMap::new();
+        for change in self.changes.iter().filter(|_| ever) {
+            change.places().for_each(|(dir, _)| changed_in.entry(*dir).or_default().push(change.node));
+        }
         let (mut found, mut todo) = (vec![false; self.next_node as usize], vec![ROOT]);
         while let Some(id) = todo.pop() {
             if std::mem::replace(&mut found[id.0 as usize], true) {
@@ -362,8 +366,7 @@ impl Tree {
                 todo.extend(entries.values());
                 if ever {
                     todo.extend(durable.values());
-                    let here = self.changes.iter().filter(|change| change.places().any(|(dir, _)| *dir == id));
-                    todo.extend(here.map(|change| change.node));
+                    todo.extend(changed_in.get(&id).into_iter().flatten());
                 }
             }
         }
