@@ -82,7 +82,7 @@ fn try_offsets(broker: &Broker, topic: &str, partitions: i32, timestamp: i64) ->
 }
 
 /// Waits until only the store has the records of partition 0 below this offset.
-fn await_local_start(leader: &Broker, topic: &str, at_least: i64) {
+pub(crate) fn await_local_start(leader: &Broker, topic: &str, at_least: i64) {
     eventually(2 * LIMIT, &format!("the local records begin at offset {at_least} or later"), || {
         (offset(leader, topic, EARLIEST_LOCAL) >= at_least).then_some(())
     });

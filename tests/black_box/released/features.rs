@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use harness::requests::{self, EARLIEST_LOCAL, QuotaEntity};
+use harness::requests::{self, QuotaEntity};
 use kafka_protocol::messages::MetadataRequest;
 use rdkafka::Message;
 
@@ -19,6 +19,7 @@ use crate::support::eventually;
 use crate::support::load::{Record, create_topic, produce, read_to_end};
 use crate::support::share_sessions::{ACCEPT, RELEASE, ShareSession, delivered};
 use crate::support::wire::{Wire, batch};
+use crate::tiering::await_local_start;
 
 struct Feature {
     first_format: u32,
@@ -187,10 +188,7 @@ fn fill_tier(broker: &Broker) {
     let configs = [("remote.storage.enable", "true"), ("local.retention.bytes", "1"), ("segment.bytes", "1048576")];
     create_topic(&broker.bootstrap(), "history", 1, &configs);
     produce(&broker.bootstrap(), "history", 0, &[], &of_segments());
-    let local_start = requests::list_offsets_of_partitions("history", [(0, EARLIEST_LOCAL)]);
-    eventually(LIMIT, "only the store has the first records", || {
-        (broker.connect().ask(&local_start, 8).topics[0].partitions[0].offset > 0).then_some(())
-    });
+    await_local_start(broker, "history", 1);
 }
 
 fn check_tier(broker: &Broker) {
