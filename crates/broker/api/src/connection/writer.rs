@@ -70,7 +70,7 @@ impl<'a> Writer<'a> {
     /// were still read could overtake a refused one.
     async fn hold_back(&mut self, delay: Duration) {
         self.drop_unanswered();
-        self.out.held.pop();
+        self.out.held.clear();
         self.broker.rt.sleep(delay).await;
     }
 
@@ -106,7 +106,8 @@ impl<'a> Writer<'a> {
             out.has_backlog |= is_backlog;
             out.frames.extend(frame);
             let is_full = out.held.len() >= RESPONSES_PER_WRITE_MAX || out.bytes >= limits::RESPONSE_BYTES_PER_WRITE;
-            if let CloseAfter::Redirect { delay: Some(delay) } = close_after {
+            // Earlier responses in the batch must not wait.
+            if let (CloseAfter::Redirect { delay: Some(delay) }, 1) = (close_after, out.held.len()) {
                 Box::pin(self.hold_back(delay)).await;
             }
             close_after.ensure_stays_open(connection.opened)?;
