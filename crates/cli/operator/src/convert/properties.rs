@@ -88,6 +88,8 @@ impl Properties {
                 },
             };
             let LineContent::KVPair(name, text) = content else { continue };
+            // The decoder cannot always tell a name from a continued value.
+            let name = without_invisible(&name).trim().to_owned();
             let exact_text = trim_property(&name, &text).to_owned();
             let text = without_invisible(&text).trim().to_owned();
             let property = Property { name: name.clone(), line, text, exact_text };
@@ -156,6 +158,7 @@ mod tests {
             ("a.password \u{a0}x\nb\u{a0}1", ["a.password|\u{a0}x", "b|1"]),
             ("a.password=x\\\\\nb\u{a0}=\u{a0}1", ["a.password|x\\", "b|1"]),
             ("a=1,\\\u{200b}\n 2\nb\u{200b}=1", ["a|1,2", "b|1"]),
+            ("a=1\nb.\\\n c\u{200b}=2", ["a|1", "b.c|2"]),
         ] {
             let properties = Properties::read(text.as_bytes(), &mut Draft::default()).unwrap();
             assert_eq!(Vec::from_iter(properties.iter().map(|it| format!("{}|{}", it.name, it.exact_text))), expected);
