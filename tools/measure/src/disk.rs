@@ -17,6 +17,8 @@ use project::install::{Need, ensure_packages};
 use project::workspace;
 use rustix::fs::{MemfdFlags, memfd_create, statvfs};
 
+use crate::memory;
+
 /// A new file system in an image file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Disk {
@@ -68,7 +70,7 @@ impl Disk {
         let memory = memfd_create("image", MemfdFlags::CLOEXEC)?;
         let in_memory = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), memory.as_raw_fd()));
         ensure!(
-            !self.is_in_memory() || gib < available_gib()?,
+            !self.is_in_memory() || gib < memory::bytes_of("MemAvailable")? >> 30,
             "an image of {gib} GiB does not fit in the free memory"
         );
         let image = match self {
@@ -108,12 +110,6 @@ fn keep_mounts_private() -> Result<()> {
     let is_private = unsafe { libc::unshare(libc::CLONE_NEWNS) } == 0;
     ensure!(is_private, "mounting needs root: {}", std::io::Error::last_os_error());
     quietly(&mut command("mount", ["--make-rslave", "/"]))
-}
-
-fn available_gib() -> Result<u64> {
-    let text = fs::read_to_string("/proc/meminfo")?;
-    let kib = text.split_whitespace().skip_while(|word| *word != "MemAvailable:").nth(1);
-    Ok(kib.context("/proc/meminfo has no MemAvailable")?.parse::<u64>()? >> 20)
 }
 
 /// Writes every block of an image, as on a used disk, unless an earlier run has left it.

@@ -20,6 +20,7 @@ mod floor;
 mod interrupt;
 mod jvm;
 mod loaded;
+mod memory;
 mod options;
 mod place;
 mod rig;

@@ -12,6 +12,7 @@ use project::workspace;
 use serde::{Deserialize, Serialize};
 
 use crate::docs::CHART;
+use crate::memory;
 use crate::turns::Turns;
 
 const FILE: &str = "bench-results/rows.jsonl";
@@ -56,7 +57,7 @@ impl Origin {
             date: stdout_of("date", "-u +%FT%TZ")?,
             cpu: proc_field("/proc/cpuinfo", "model name")?,
             cores: std::thread::available_parallelism()?.get(),
-            memory_gib: proc_field("/proc/meminfo", "MemTotal")?.trim_end_matches(" kB").parse::<u64>()? >> 20,
+            memory_gib: memory::bytes_of("MemTotal")? >> 30,
             kernel: stdout_of("uname", "-r")?,
             ..Self::default()
         })

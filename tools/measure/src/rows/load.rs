@@ -16,12 +16,12 @@ use length::Length;
 
 use super::observe_during;
 use crate::clusters::Usage;
-use crate::disk;
 use crate::floor::Floor;
 use crate::rig::{Brokers, Rig, take_turns};
 use crate::shapes::{Client, FILL_SEGMENTS, Shape};
 use crate::topics::Offsets;
 use crate::turns::{CPU, CPU_EACH, RATE, SLEEPS, Side, Turn, Turns, WRITTEN};
+use crate::{disk, memory};
 
 /// The arguments with which chronik-bench fills a topic quickly.
 const FILL_ARGUMENTS: &str = "--message-size 1024 --batch-records 500 --concurrency 4000";
@@ -71,7 +71,7 @@ pub(crate) fn measure(rig: &mut Rig, shape: &Shape) -> Result<Turns> {
         (Side::Floor, Some(floor)) => floor.turn(shape, seconds),
         _ => on_new_topic(rig.running.brokers_of(side)?, &|topic| match shape.has_retention {
             true => topic.measure_with_retention(seconds, rate(side)),
-            false => Ok(topic.measure(Length::of(side, nodes, seconds))?.0),
+            false => Ok(topic.measure_after_pause(seconds, rate(side))?.0),
         }),
     }))
 }
@@ -107,11 +107,20 @@ impl TopicUnderLoad<'_> {
         let segment_s = self.shape.records_in(1) as f64 / records_per_s;
         let needed_s = segment_s.clamp(RETENTION_TURN_S_MIN, RETENTION_WAIT_S_MAX).max(seconds);
         for seconds in [needed_s, needed_s * 2.0] {
-            if let (turn, 1..) = self.measure(Length::of(self.brokers.side, self.brokers.nodes, seconds))? {
+            if let (turn, 1..) = self.measure_after_pause(seconds, records_per_s)? {
                 return Ok(turn);
             }
         }
         bail!("retention deleted nothing in the measured time")
+    }
+
+    /// As [`Self::measure`], for a turn that follows another side's, and whose rate is known from the warm-up.
+    fn measure_after_pause(&self, seconds: f64, records_per_s: f64) -> Result<(Turn, i64)> {
+        let Brokers { side, nodes, .. } = *self.brokers;
+        let length = Length::of(side, nodes, seconds);
+        let records = records_per_s * (length.lead_in_s + length.measured_s) * f64::from(nodes);
+        memory::prepare_page_cache(side, records * self.shape.record_bytes as f64)?;
+        self.measure(length)
     }
 
     /// Runs the load once. Returns its figures, and how many records retention deleted in the measured time.

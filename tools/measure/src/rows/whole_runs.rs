@@ -7,6 +7,7 @@ use anyhow::Result;
 
 use super::observe_during;
 use crate::clusters::Usage;
+use crate::memory;
 use crate::rig::{Brokers, Rig};
 use crate::turns::{BATCH, CPU, CPU_EACH, MB_PER_S, P50, P99, Turn, Turns};
 
@@ -16,12 +17,11 @@ const RECORDS: u32 = 1_000_000;
 const LARGE_BATCHES: &str = "--linger-ms 5 --concurrency 100000";
 
 pub(crate) fn produce(rig: &mut Rig) -> Result<Turns> {
-    compare(rig, PARTITIONS, &format!("{LARGE_BATCHES} --message-size 1000 --records {}", rig.scaled(RECORDS)))
+    write(rig, "--message-size 1000")
 }
 
 pub(crate) fn compressed(rig: &mut Rig, codec: &str) -> Result<Turns> {
-    let records = rig.scaled(RECORDS);
-    compare(rig, PARTITIONS, &format!("{LARGE_BATCHES} --batch-bytes 65536 --compression {codec} --records {records}"))
+    write(rig, &format!("--batch-bytes 65536 --compression {codec}"))
 }
 
 pub(crate) fn commit(rig: &mut Rig) -> Result<Turns> {
@@ -60,6 +60,17 @@ fn with_backlog(rig: &mut Rig, records: u32, read: impl Fn(&Brokers, &str) -> Re
         brokers.on_new_topic(PARTITIONS, &[], |topic| {
             let filling = turn(brokers, topic, &fill)?;
             Ok(read(brokers, topic)?.with(BATCH, filling.get(BATCH)))
+        })
+    })
+}
+
+/// Each turn writes records of about 1,000 bytes to a new topic.
+fn write(rig: &mut Rig, flags: &str) -> Result<Turns> {
+    let records = rig.scaled(RECORDS);
+    rig.compare(|brokers| {
+        brokers.on_new_topic(PARTITIONS, &[], |topic| {
+            memory::prepare_page_cache(brokers.side, f64::from(records) * 1e3 * f64::from(brokers.nodes))?;
+            turn(brokers, topic, &format!("{LARGE_BATCHES} {flags} --records {records}"))
         })
     })
 }
