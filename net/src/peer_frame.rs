@@ -73,8 +73,8 @@ pub fn header_with(bytes: usize, crc: u32) -> [u8; HEADER_BYTES] {
 /// Writes one frame, its body in parts.
 pub async fn write(stream: &mut WriteHalf, body: &[&[u8]]) -> io::Result<()> {
     let header = header(body);
-    let mut slices: smallvec::SmallVec<[&[u8]; 8]> = smallvec::smallvec![&header[..]];
-    slices.extend_from_slice(body);
+    let mut slices = smallvec::SmallVec::<_, 8>::from([&header[..]]);
+    slices.extend(body);
     stream.write_all_vectored(&slices).await
 }
 

@@ -198,7 +198,7 @@ impl DriveHandle {
         let drive = &self.0.as_ref()?.drive;
         let interval_ns = Some(drive.flush_cycle_interval_ns.load(Relaxed)).filter(|ns| *ns > 0)?;
         let next_ns = now.0 + interval_ns;
-        let moved = drive.next_cycle_at_ns.fetch_update(Relaxed, Relaxed, |end| (end <= now.0).then_some(next_ns));
+        let moved = drive.next_cycle_at_ns.try_update(Relaxed, Relaxed, |end| (end <= now.0).then_some(next_ns));
         Some(Monotonic(moved.err().unwrap_or(next_ns)))
     }
 

@@ -67,7 +67,7 @@ struct Producer {
     transactional: Option<Box<Transactional>>,
     /// Those of this epoch, oldest first. Many producers write a single batch, which is stored inline. Only a
     /// transactional producer may have none.
-    batches: SmallVec<[Batch; 1]>,
+    batches: SmallVec<Batch, 1>,
     /// Time of the last write, by the table's clock.
     last_written_ms: i64,
     /// Shard-wide sequence number of the producer's last write. Breaks ties between equal `last_written_ms` values.
@@ -79,7 +79,7 @@ struct Producer {
 impl Clone for Producer {
     fn clone(&self) -> Producer {
         let mut batches = SmallVec::with_capacity(self.batches.capacity());
-        batches.extend_from_slice(&self.batches);
+        batches.extend(&self.batches);
         Producer { batches, transactional: self.transactional.clone(), ..*self }
     }
 }

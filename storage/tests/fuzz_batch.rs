@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use model::epochs::EpochCache;
 use model::{LeaderEpoch, ProducerId};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use records::Records;
 use records::batch::{
     BatchBuilder, BatchHeader, CRC_START, Compression, HEADER_BYTES, NewRecord, Produced, ProducedError,

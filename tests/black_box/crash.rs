@@ -6,7 +6,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::support::broker::{Broker, cli};
 use crate::support::clients::succeed;

@@ -13,7 +13,7 @@ mod share_lag;
 mod stored;
 
 use harness::requests;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::support::broker::{Broker, Options};

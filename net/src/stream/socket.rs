@@ -275,7 +275,7 @@ fn receive(fd: RawFd, buffer: &mut BytesMut, bytes_max: usize, flags: libc::c_in
 
 impl RingWriteHalf {
     pub(super) async fn write_all_vectored(&self, slices: &[&[u8]]) -> io::Result<()> {
-        let mut slices: SmallVec<[IoSlice<'_>; 16]> =
+        let mut slices: SmallVec<IoSlice<'_>, 16> =
             slices.iter().filter(|slice| !slice.is_empty()).map(|slice| IoSlice::new(slice)).collect();
         let mut rest = &mut slices[..];
         while !rest.is_empty() {
@@ -295,7 +295,7 @@ impl RingWriteHalf {
     }
 
     pub(super) fn offer(&self, slices: &[&[u8]]) -> usize {
-        let slices: SmallVec<[IoSlice<'_>; 16]> = slices.iter().map(|slice| IoSlice::new(slice)).collect();
+        let slices: SmallVec<IoSlice<'_>, 16> = slices.iter().map(|slice| IoSlice::new(slice)).collect();
         let bytes = send(self.connection.fd(), &slices).unwrap_or(0);
         self.sent_bytes.update(|sent| sent + bytes);
         bytes

@@ -23,7 +23,7 @@ pub(super) fn serve(control: &Control, mesh: Mesh, node: Rc<Node>, map: ShardMap
             for (shard, ids) in by_shard {
                 let parts = ids.iter().copied().flat_map(start_and_end).collect();
                 let outcomes = mesh.call(Core::Shard(shard), ListOffsets(parts)).await.unwrap_or_default();
-                found.extend(ids.into_iter().zip(outcomes.chunks_exact(2).map(range)));
+                found.extend(ids.into_iter().zip(outcomes.as_chunks().0.iter().map(range)));
             }
             partitions.iter().map(|id| found.get(id).cloned().flatten()).collect()
         })
@@ -39,7 +39,7 @@ fn start_and_end(partition: PartitionId) -> [ListOffsetsPart; 2] {
     })
 }
 
-fn range(outcomes: &[ListOffsetsOutcome]) -> Option<Range<i64>> {
+fn range(outcomes: &[ListOffsetsOutcome; 2]) -> Option<Range<i64>> {
     let [Ok(Some(start)), Ok(Some(end))] = outcomes else { return None };
     Some(start.offset..end.offset)
 }

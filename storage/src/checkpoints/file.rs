@@ -53,8 +53,9 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(PartitionId, Checkpoint)>, Str
     if count > PARTITIONS_MAX || entries.len() != count * ENTRY_BYTES {
         return Err(format!("it has {} bytes for {count} entries", entries.len()));
     }
+    let (entries, _) = entries.as_chunks::<ENTRY_BYTES>();
     entries
-        .chunks_exact(ENTRY_BYTES)
+        .iter()
         .map(|entry| decode_entry(entry).ok_or("an entry has no valid value".into()))
         .collect()
 }
@@ -64,7 +65,7 @@ fn decode_entry(entry: &[u8]) -> Option<(PartitionId, Checkpoint)> {
     let (partition, rest) = rest.split_first_chunk::<4>()?;
     let partition = i32::from_be_bytes(*partition);
     let mut offsets =
-        rest.chunks_exact(8).map(|bytes| bytes.iter().fold(0, |offset, byte| offset << 8 | i64::from(*byte)));
+        rest.as_chunks().0.iter().copied().map(i64::from_be_bytes);
     let checkpoint = Checkpoint {
         recovery_point: offsets.next()?,
         high_watermark: offsets.next()?,

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use super::{BLOCK_BYTES, IoBuffer};
 
 #[derive(Clone)]
-pub struct Blocks(SmallVec<[Bytes; 2]>);
+pub struct Blocks(SmallVec<Bytes, 2>);
 
 impl Blocks {
     pub(crate) fn bytes(&self) -> usize {

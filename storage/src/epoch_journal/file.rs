@@ -89,8 +89,8 @@ pub(super) async fn read(
     loop {
         let piece = file.read_at(position, READ_BYTES).await?;
         let first = (position as usize - BLOCK_BYTES) / RECORD_BYTES;
-        for (place, record) in (first..).zip(piece.chunks_exact(RECORD_BYTES).map(decode)) {
-            match (record, end) {
+        for (place, record) in (first..).zip(piece.as_chunks::<RECORD_BYTES>().0) {
+            match (decode(record), end) {
                 (Some((id, change)), None) => on_record(id, change),
                 (None, None) => end = Some(place),
                 // A torn last write may have lost its first sectors and kept later ones. A valid record beyond the

@@ -142,7 +142,8 @@ impl Block {
 
     /// The aborted transactions that may have records among `offsets`.
     pub fn aborted(&self, offsets: Range<i64>) -> Vec<Aborted> {
-        let overlapping = self.aborts.chunks_exact(ABORT_BYTES).filter_map(|mut entry| {
+        let overlapping = self.aborts.as_chunks::<ABORT_BYTES>().0.iter().filter_map(|entry| {
+            let mut entry = entry.as_slice();
             let (producer_id, first_offset, marker_offset) =
                 (ProducerId(entry.get_i64()), entry.get_i64(), entry.get_i64());
             let overlaps = !offsets.is_empty() && first_offset < offsets.end && marker_offset >= offsets.start;

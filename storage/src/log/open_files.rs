@@ -69,7 +69,9 @@ impl OpenFiles {
         if has_room() {
             return None;
         }
-        Some(self.beyond_limit.lock().await).filter(|_| !has_room())
+        let turn = self.beyond_limit.lock().await;
+        // Files may have been closed during the wait.
+        (!has_room()).then_some(turn)
     }
 
     /// Closes unused files until one more fits. Returns whether it does.

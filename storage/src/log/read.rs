@@ -259,7 +259,7 @@ impl Log {
     }
 
     /// The known leader epochs that cover a range of offsets, each with its start offset.
-    pub(super) fn epochs_between(&self, start_offset: i64, end_offset: i64) -> SmallVec<[(LeaderEpoch, i64); 2]> {
+    pub(super) fn epochs_between(&self, start_offset: i64, end_offset: i64) -> SmallVec<(LeaderEpoch, i64), 2> {
         let epochs = self.epochs.entries();
         let first = epochs.partition_point(|(_, start)| *start <= start_offset).saturating_sub(1);
         epochs[first..].iter().copied().take_while(|(_, start)| *start < end_offset).collect()

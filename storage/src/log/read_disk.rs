@@ -51,7 +51,7 @@ pub(super) struct DiskRead {
     pub(super) at_least_one: bool,
     pub(super) batch_bytes_max: usize,
     /// The segment's leader epochs with their start offsets, as far as they are known.
-    pub(super) epochs: SmallVec<[(LeaderEpoch, i64); 2]>,
+    pub(super) epochs: SmallVec<(LeaderEpoch, i64), 2>,
     /// Were the index files missing or wrong?
     pub(super) wants_index: Cell<bool>,
     pub(super) stops_at_memory: Fault,

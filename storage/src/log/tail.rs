@@ -18,7 +18,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use records::batch::{self, BatchError, BatchHeader, HEADER_BYTES, SharedBatches};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::file::SegmentFile;
 use crate::disk::{BLOCK_BYTES, Blocks, IoBuffer};
@@ -36,7 +36,7 @@ const LINEAR_SEARCH_CHUNKS: usize = 8;
 const INDEX_INTERVAL_BYTES: usize = 4096;
 
 /// Consecutive runs of whole batches. Only a run that begins with a gap batch is a copy.
-pub(super) type Runs<'a> = SmallVec<[Cow<'a, [u8]>; 4]>;
+pub(super) type Runs<'a> = SmallVec<Cow<'a, [u8]>, 4>;
 
 enum Memory {
     Open(IoBuffer),
@@ -65,7 +65,7 @@ pub(super) struct Chunk {
     pub(super) base_offset: i64,
     pub(super) end_offset: i64,
     /// Base offset and index of some of the batches, so that a search need not visit every batch.
-    sparse_index: SmallVec<[(i64, usize); 4]>,
+    sparse_index: SmallVec<(i64, usize), 4>,
     /// The sum of the capacities of all earlier chunks, including dropped ones. With this running total, one
     /// subtraction gives the memory of any range of chunks.
     earlier_chunks_bytes: usize,
@@ -322,7 +322,7 @@ impl Tail {
         }
         (batches, next_offset)
     }
-    fn find(&self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (SmallVec<[Found; 4]>, i64) {
+    fn find(&self, offsets: Range<i64>, bytes_max: usize, at_least_one: bool) -> (SmallVec<Found, 4>, i64) {
         let mut runs = SmallVec::new();
         let mut next_offset = offsets.start;
         let mut left = bytes_max;
@@ -334,7 +334,7 @@ impl Tail {
             if runs.is_empty() && BatchHeader::parse(&bytes[start..]).is_ok_and(|header| header.is_gap()) {
                 let mut copy = bytes[start..end].to_vec();
                 if copy.is_empty() && batch::write_gap_within(&bytes[start..], offsets.clone(), &mut copy) {
-                    return (smallvec![Found::Changed(copy)], offsets.end);
+                    return (SmallVec::from([Found::Changed(copy)]), offsets.end);
                 }
                 batch::begin_gap_at(&mut copy, offsets.start);
                 runs.extend((end > start).then_some(Found::Changed(copy)));

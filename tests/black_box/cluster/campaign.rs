@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 use crate::support::broker::Options;
 use crate::support::cluster::{Cluster, NODES};

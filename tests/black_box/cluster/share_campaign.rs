@@ -2,7 +2,7 @@
 //!
 //! `CHRONIK_CRASH_ROUNDS` sets the number of faults; `CHRONIK_CRASH_SEED` repeats their choice.
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::support::broker::Options;
 use crate::support::cluster::Cluster;

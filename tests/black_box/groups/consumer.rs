@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListConfigResourcesRequest, ListGroupsRequest,
     OffsetFetchRequest,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{PARTITIONS, PAUSE, QUICK, coordinator, rounds};
 use crate::support::broker::{Broker, Options};

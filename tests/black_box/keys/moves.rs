@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 
@@ -66,7 +66,7 @@ fn reassign_and_kill(cluster: &mut Cluster, random: &mut SmallRng) -> i32 {
     throttle(cluster, "100000");
     let mut targets = Vec::new();
     for (topic, index) in MOVED.into_iter().flat_map(|(topic, count)| (0..count).map(move |index| (topic, index))) {
-        let target: Vec<i32> = NODES.choose_multiple(random, 3).copied().collect();
+        let target: Vec<i32> = NODES.sample(random, 3).copied().collect();
         cluster.reassign(via, topic, index, &target);
         targets.push((topic, index, target));
     }

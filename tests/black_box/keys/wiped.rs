@@ -5,7 +5,7 @@
 
 use std::time::Instant;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::load::Load;
 use super::{PARTITIONS, SETTINGS, compare_all};

@@ -232,12 +232,15 @@ pub(crate) fn await_reported(broker: &Broker) {
     });
 }
 
-/// Gives a broker the environment for an S3 server on this port of loopback.
+/// Gives a broker the environment for an S3 server on this port of loopback. The broker trusts no certificate, as on a
+/// system without the package ca-certificates: plain HTTP must work there.
 fn with_endpoint(options: Options, port: u16, secret: &str) -> Options {
     let (endpoint, secret) =
         (format!("AWS_ENDPOINT=http://127.0.0.1:{port}"), format!("AWS_SECRET_ACCESS_KEY={secret}"));
     options.launcher(&[
         "env",
+        "--unset=SSL_CERT_DIR",
+        "SSL_CERT_FILE=/dev/null",
         &endpoint,
         "AWS_ALLOW_HTTP=true",
         "AWS_REGION=us-east-1",

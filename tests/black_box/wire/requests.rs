@@ -6,7 +6,7 @@ use bytes::Bytes;
 use harness::requests;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_protocol::messages::{ApiVersionsRequest, InitProducerIdRequest};
-use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
+use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::support::broker::{Broker, Options};
 use crate::support::shared;

@@ -34,7 +34,7 @@ pub(crate) struct Module {
 pub(crate) const FRANZ: Module = Module {
     client: "franz-go",
     path: "github.com/twmb/franz-go",
-    version: "v1.22.4",
+    version: "v1.22.6",
     package: "pkg/kgo",
     build_flags: &[],
     files: "",
@@ -44,7 +44,7 @@ pub(crate) const FRANZ: Module = Module {
 const SARAMA: Module = Module {
     client: "sarama",
     path: "github.com/IBM/sarama",
-    version: "v1.62.0",
+    version: "v1.63.0",
     package: ".",
     build_flags: &["-tags", "functional"],
     files: "functional_",
@@ -57,7 +57,7 @@ const RACY: &str = "Test848RegexBrokerResolves";
 const RACY_ATTEMPTS: usize = 30;
 
 /// The proxy whose API sarama's tests use to break connections.
-const PROXY: &str = "github.com/Shopify/toxiproxy/v2/cmd/server@v2.11.0";
+const PROXY: &str = "github.com/Shopify/toxiproxy/v2/cmd/server@v2.13.0";
 const PROXY_API: u16 = 8474;
 /// Ports where sarama's tests expect brokers 1 to 5.
 const PROXY_PORTS: std::ops::Range<u16> = 29_091..29_096;

@@ -39,8 +39,6 @@ const TRIED_TWICE: [&str; 13] =
 /// Tests of consumer groups, which run a second time with the protocol of KIP-848.
 const BOTH_PROTOCOLS: [&str; 11] =
     ["0018", "0033", "0045", "0056", "0069", "0081", "0102", "0103", "0113", "0118", "0122"];
-/// This test skips itself with the classic protocol.
-const ONLY_KIP_848: &str = "0153";
 /// Ends the name of a test that runs with that protocol.
 const KIP_848: &str = " KIP-848";
 /// This job has a cluster of its own. It fails on topics that the classic run has left: that run's client creates them
@@ -89,7 +87,7 @@ pub(crate) fn install(_client: &str) -> Result<String> {
     ensure_packages(Need::Clients)?;
     ensure_packages(Need::Suites)?;
     kafka::install()?;
-    let (version, sources) = sources(&workspace::root())?;
+    let (version, sources) = sources()?;
     once(&home(), &version, || {
         configure(&sources, &home())?;
         make(&home(), &["libs"])?;
@@ -120,7 +118,7 @@ pub(crate) fn run(_client: &str, skips: &[Skip]) -> Result<Vec<Test>> {
     for scenario in ["default", "noautocreate"] {
         let creates = format!("auto.create.topics.enable={}", scenario == "default");
         let mut jobs = jobs(&numbers(&listed, scenario), skips, |number| parts(&tests, number))?;
-        jobs.retain(|job| selection::includes(&job.name()));
+        jobs.retain(|job| !share::NUMBERS.contains(&job.number.as_str()) && selection::includes(&job.name()));
         for (rig @ (protocol, own), is_alone) in RIGS.into_iter().flat_map(|rig| [(rig, false), (rig, true)]) {
             let belongs = |job: &&Job| rig_of(job) == rig && (job.name() == ALONE) == is_alone;
             let jobs: Vec<Job> = jobs.iter().filter(belongs).cloned().collect();
@@ -142,11 +140,11 @@ fn home() -> PathBuf {
     workspace::target().join(NAME)
 }
 
-/// The version of librdkafka that a workspace depends on, and the folder that cargo has unpacked its sources into.
-fn sources(workspace: &Path) -> Result<(String, PathBuf)> {
+/// The version of librdkafka that the workspace depends on, and the folder that cargo has unpacked its sources into.
+fn sources() -> Result<(String, PathBuf)> {
     let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let mut cargo = cargo(["metadata", "--format-version", "1", "--filter-platform", &platform]);
-    let metadata: Value = serde_json::from_str(&output(cargo.current_dir(workspace))?)?;
+    let metadata: Value = serde_json::from_str(&output(cargo.current_dir(workspace::root()))?)?;
     let packages = metadata["packages"].as_array().context("no packages")?;
     let package = packages.iter().find(|package| package["name"] == CRATE).context(CRATE)?;
     let (version, manifest) = package["version"].as_str().zip(package["manifest_path"].as_str()).context(CRATE)?;
@@ -177,10 +175,7 @@ fn jobs(numbers: &[String], skips: &[Skip], parts: impl Fn(&str) -> Result<Vec<S
         let skipped: Vec<&str> = names
             .filter_map(|name| name.strip_suffix(KIP_848).map_or(Some(name), |it| uses_kip_848.then_some(it)))
             .collect();
-        let runs = |number: &&str| match *number {
-            ONLY_KIP_848 => uses_kip_848,
-            _ => !uses_kip_848 || BOTH_PROTOCOLS.contains(number),
-        };
+        let runs = |number: &&str| !uses_kip_848 || BOTH_PROTOCOLS.contains(number);
         for number in numbers.iter().map(String::as_str).filter(runs).filter(|number| !skipped.contains(number)) {
             let whole = Job { uses_kip_848, ..Job::whole(number) };
             if !skipped.iter().any(|test| test.starts_with(&format!("{number}/"))) {
@@ -330,12 +325,11 @@ struct test tests[] = {
     fn a_partly_skipped_test_runs_its_other_parts() {
         let skip = |test: &str| Skip { client: NAME.into(), test: test.into(), reason: "no ACLs".into() };
         let source = "static void do_acls(int n) {\n        SUB_TEST(\"%d\", n);\nstatic void do_topics(\n        int n) {\n  SUB_TEST_QUICK();\n";
-        let numbers = ["0001", "0018", "0081", "0103", "0153"].map(str::to_owned);
+        let numbers = ["0001", "0018", "0081", "0103"].map(str::to_owned);
         let skips = ["0018/do_topics KIP-848", "0081/do_acls", "0103"].map(skip);
         let jobs = jobs(&numbers, &skips, |_| Ok(parts_in(source))).expect("a source");
         let names: Vec<String> = jobs.iter().map(Job::name).collect();
-        let expected =
-            ["0001", "0018", "0081/do_topics", "0018/do_acls KIP-848", "0081/do_topics KIP-848", "0153 KIP-848"];
+        let expected = ["0001", "0018", "0081/do_topics", "0018/do_acls KIP-848", "0081/do_topics KIP-848"];
         assert_eq!(names, expected);
     }
 

@@ -121,7 +121,7 @@ const OURS: &str = "what applications do";
 const SUITES: [Suite; 15] = [
     Suite { client: kafka_own::NAME, about: OWN, install: kafka_own::install, run: kafka_own::run },
     Suite { client: "librdkafka", about: OWN, install: librdkafka::install, run: librdkafka::run },
-    Suite { client: share::NAME, about: "own tests of share groups", install: share::install, run: share::run },
+    Suite { client: share::NAME, about: "own tests of share groups", install: librdkafka::install, run: share::run },
     Suite { client: "kafka-tools", about: OURS, install: kafka_tools::install, run: kafka_tools::run },
     Suite { client: "kafka-streams", about: OURS, install: java::install, run: streams::run },
     Suite { client: "kafka-connect", about: OURS, install: java::install, run: connect::run },

@@ -24,7 +24,7 @@ use clap::ValueEnum;
 use metadata::image::PLACEMENT;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use records::batch::Compression;
 use storage::disk::{FaultOn, SimDiskOptions};
 

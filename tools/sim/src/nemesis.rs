@@ -13,7 +13,7 @@ mod store;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use rand::Rng;
+use rand::RngExt;
 use storage::disk::{Fault, SimDisk};
 
 use crate::mix::{Feature, Mix};

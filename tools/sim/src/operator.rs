@@ -27,7 +27,7 @@ use clap::ValueEnum;
 use kafka_protocol::protocol::Request;
 use metadata::image::{Image, Partition};
 use model::BrokerId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use crate::console::{Console, Pending};

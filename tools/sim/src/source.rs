@@ -12,7 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use model::transaction::{Marker, Outcome, Producer};
 use model::{LeaderEpoch, ProducerId};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use records::batch::{self, BatchBuilder, BatchHeader, NewRecord};
 

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use net::stream::Net;
 use net::stream::sim::{SimNet, SimNetOptions};
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 use remote_store::sim::SimStore;
 use runtime::Rt;
 use runtime::sim::{Death, SimExecutor, SimRuntime};

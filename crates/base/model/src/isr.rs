@@ -45,7 +45,7 @@ pub struct IsrMember {
 }
 
 /// Includes the leader.
-pub type ProposedIsr = SmallVec<[IsrMember; 3]>;
+pub type ProposedIsr = SmallVec<IsrMember, 3>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IsrAnswer {

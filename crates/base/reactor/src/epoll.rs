@@ -30,7 +30,7 @@ pub(crate) struct Epoll {
     epoll: OwnedFd,
     alarm: Arc<WakeupAlarm>,
     /// The operations that wait for each socket: usually a reader, and at times a writer.
-    waiters_by_socket: HashMap<RawFd, SmallVec<[SocketWaiter; 2]>>,
+    waiters_by_socket: HashMap<RawFd, SmallVec<SocketWaiter, 2>>,
     /// The ids and results of operations that are complete.
     completions: Vec<(u64, i32)>,
     event_buffer: Vec<Event>,

@@ -93,7 +93,11 @@ impl Workers {
     /// Starts threads until each unfinished call has one, or the system refuses.
     fn add_threads_for_backlog(&self) {
         let wanted = || (self.calls_in_flight - self.results.len()).min(self.threads_max);
-        while self.shared.thread_count.load(SeqCst) < wanted() && self.add_thread(EXTRA_WORKER_LIFETIME).is_ok() {}
+        while self.shared.thread_count.load(SeqCst) < wanted() {
+            if self.add_thread(EXTRA_WORKER_LIFETIME).is_err() {
+                break;
+            }
+        }
     }
 
     fn add_thread(&self, lifetime: Duration) -> io::Result<()> {

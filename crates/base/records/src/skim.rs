@@ -101,7 +101,7 @@ struct SplitRecord {
     skip_bytes: usize,
     next: Number,
     /// The first bytes of `next`.
-    digits: SmallVec<[u8; NUMBER_BYTES_MAX]>,
+    digits: SmallVec<u8, NUMBER_BYTES_MAX>,
     /// Bytes of the record that belong to no field so far.
     left_bytes: usize,
     headers_left: usize,

@@ -19,7 +19,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 
 use super::Rt;
 use task::{Ready, TaskId, Tasks, YieldNow};

@@ -26,7 +26,7 @@ impl Allowance {
     /// Returns the debt afterwards.
     pub fn charge(&self, amount: usize, now: Monotonic) -> Duration {
         let (Ok(before) | Err(before)) =
-            self.paid_ns.fetch_update(Relaxed, Relaxed, |it| Some(self.plus(it, amount, now)));
+            self.paid_ns.try_update(Relaxed, Relaxed, |it| Some(self.plus(it, amount, now)));
         until(self.plus(before, amount, now), now)
     }
 
@@ -36,7 +36,7 @@ impl Allowance {
     }
 
     pub fn refund(&self, amount: usize) {
-        _ = self.paid_ns.fetch_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(self.cost_ns(amount))));
+        _ = self.paid_ns.try_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(self.cost_ns(amount))));
     }
 
     /// Admits the first request of a connection, or says when to ask again. Such requests together keep to the rate, so
@@ -47,12 +47,12 @@ impl Allowance {
     }
 
     pub fn refund_entry(&self, amount: usize) {
-        _ = self.entries_paid_ns.fetch_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(self.cost_ns(amount))));
+        _ = self.entries_paid_ns.try_update(Relaxed, Relaxed, |it| Some(it.saturating_sub(self.cost_ns(amount))));
     }
 
     /// Counts a request that has skipped its pause against those of [`Allowance::enter`].
     pub fn force_entry(&self, amount: usize, now: Monotonic) {
-        _ = self.entries_paid_ns.fetch_update(Relaxed, Relaxed, |it| Some(self.plus(it, amount, now)));
+        _ = self.entries_paid_ns.try_update(Relaxed, Relaxed, |it| Some(self.plus(it, amount, now)));
     }
 
     pub fn debt(&self, now: Monotonic) -> Duration {
@@ -71,7 +71,7 @@ impl Allowance {
 
     fn try_take(&self, bucket: &AtomicI64, amount: usize, now: Monotonic) -> Result<(), Duration> {
         let taken =
-            bucket.fetch_update(Relaxed, Relaxed, |it| until(it, now).is_zero().then(|| self.plus(it, amount, now)));
+            bucket.try_update(Relaxed, Relaxed, |it| until(it, now).is_zero().then(|| self.plus(it, amount, now)));
         taken.map(drop).map_err(|paid_ns| until(paid_ns, now))
     }
 

@@ -103,7 +103,7 @@ impl FeedSender {
     pub fn try_add_delivery(&self, report: &mut Report, id: SubscriptionId, fetched: Fetched) -> bool {
         let bytes = fetched.held_bytes() + DELIVERY_OVERHEAD_BYTES;
         let is_paid = self.has_credit_for(fetched.held_bytes())
-            && self.free_credit_bytes.fetch_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok();
+            && self.free_credit_bytes.try_update(Relaxed, Relaxed, |free| free.checked_sub(bytes)).is_ok();
         if is_paid {
             report.used_credit_bytes += bytes;
             // Allocate exactly one entry at first. A plain push would allocate four.
@@ -130,7 +130,7 @@ pub struct Feed {
     sender: Arc<FeedSender>,
     messages: queue::Receiver<FeedMessage>,
     /// The shards that have announced a [`Report`] which has not arrived yet.
-    shards_yet_to_report: SmallVec<[ShardId; 4]>,
+    shards_yet_to_report: SmallVec<ShardId, 4>,
 }
 
 impl Feed {
@@ -177,7 +177,7 @@ impl Feed {
     /// The caller must have reserved the memory.
     pub fn resize_credit(&self, bytes: usize) {
         let resized = |free: usize| (free + bytes).checked_sub(self.credit_bytes());
-        if self.sender.free_credit_bytes.fetch_update(Relaxed, Relaxed, resized).is_ok() {
+        if self.sender.free_credit_bytes.try_update(Relaxed, Relaxed, resized).is_ok() {
             self.sender.credit_bytes.store(bytes, Relaxed);
         }
     }

@@ -141,7 +141,7 @@ impl Source {
             "file" => url.to_file_path().map(Source::File).map_err(|()| "write file:///absolute/path".into()),
             "https" => {
                 // `https_only` holds for redirects too. Fetches are rare, so no connection is kept.
-                let client = reqwest::Client::builder().https_only(true).timeout(FETCH_TIME_MAX).user_agent(USER_AGENT);
+                let client = https::client().https_only(true).timeout(FETCH_TIME_MAX).user_agent(USER_AGENT);
                 Ok(Source::Https(client.pool_max_idle_per_host(0).build().map_err(describe)?, url))
             }
             _ => Err("write https:// or file://; keys that arrive without TLS could be anybody's".into()),

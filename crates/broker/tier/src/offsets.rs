@@ -9,7 +9,7 @@ pub struct Offsets(Vec<Range<i64>>);
 impl Offsets {
     /// Reads starts and ends in turns.
     pub fn from_bounds(bounds: &[i64]) -> Offsets {
-        bounds.chunks_exact(2).map(|pair| pair[0]..pair[1]).collect()
+        bounds.as_chunks().0.iter().map(|&[start, end]| start..end).collect()
     }
 
     pub fn to_bounds(&self) -> Vec<i64> {

@@ -62,7 +62,7 @@ pub use store::KnownStore;
 pub use tier::{Fork, GcHorizon, Stored, Tier};
 pub use tiers::{DELETE_INHERITED, PurgedTier, TIERED, deletes_inherited, is_tiered};
 
-pub type BrokerList = SmallVec<[BrokerId; 4]>;
+pub type BrokerList = SmallVec<BrokerId, 4>;
 /// Names and values of configs that differ from the defaults.
 pub type Configs = BTreeMap<String, String>;
 

@@ -34,7 +34,7 @@ pub struct Assignment {
     /// Whether the topic's placement has several sites. The replicas may not have arrived there yet.
     pub wants_standby: bool,
     /// Includes the leader's replica.
-    pub replicas: SmallVec<[AssignedReplica; 3]>,
+    pub replicas: SmallVec<AssignedReplica, 3>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct AssignedReplica {
 #[derive(Clone, Debug)]
 pub(crate) struct Isr {
     me: IsrMember,
-    others: SmallVec<[Replica; 2]>,
+    others: SmallVec<Replica, 2>,
     partition_epoch: PartitionEpoch,
     reassigned_epoch: PartitionEpoch,
     /// Number of synchronous replicas, without those that are being added.
@@ -217,7 +217,7 @@ impl Isr {
         self.forget_lapsed_sample(next.appended);
         if let Some(sample) = self.sample {
             let members = self.others.iter().filter(|replica| replica.is_member).map(|replica| replica.pace.took);
-            let Some(mut times) = members.collect::<Option<SmallVec<[Duration; 4]>>>() else { return };
+            let Some(mut times) = members.collect::<Option<SmallVec<Duration, 4>>>() else { return };
             times.sort_unstable();
             let age = next.appended.since(sample.appended);
             for replica in &mut self.others {
@@ -309,7 +309,7 @@ impl Isr {
 
     /// Returns the replicas that have lost flushed records but could still be elected. Each is returned once per
     /// session.
-    pub(crate) fn take_lost(&mut self, high_watermark: HighWatermark) -> SmallVec<[BrokerId; 2]> {
+    pub(crate) fn take_lost(&mut self, high_watermark: HighWatermark) -> SmallVec<BrokerId, 2> {
         let lost =
             self.others.iter_mut().filter_map(|replica| replica.has_lost(high_watermark.0).then_some(replica.broker));
         lost.collect()
@@ -406,7 +406,7 @@ impl Isr {
         if self.others.iter().all(|replica| is_wanted(replica) == replica.is_member && !replica.may_be_member) {
             return None;
         }
-        let mut isr = ProposedIsr::from_slice(&[self.me]);
+        let mut isr = ProposedIsr::from([self.me]);
         for replica in &mut self.others {
             if is_wanted(replica) {
                 replica.may_be_member |= !replica.is_member && !replica.mode.is_asynchronous();

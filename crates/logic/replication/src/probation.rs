@@ -51,7 +51,7 @@ pub(super) struct Probation {
     /// Until when it waits for replicas whose brokers are live.
     live_until: Monotonic,
     /// The replicas that have no reason to take over.
-    compared: SmallVec<[BrokerId; 2]>,
+    compared: SmallVec<BrokerId, 2>,
 }
 
 impl Probation {

@@ -43,7 +43,7 @@ impl Proof {
 pub struct Handovers {
     /// The first and the last leader epoch of the newest series of such handovers.
     unbroken: Option<(LeaderEpoch, LeaderEpoch)>,
-    in_sync: SmallVec<[(BrokerId, BrokerEpoch); 3]>,
+    in_sync: SmallVec<(BrokerId, BrokerEpoch), 3>,
 }
 
 impl Handovers {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes, BytesMut};
-use rand::Rng;
+use rand::RngExt;
 
 use super::network::{ConnectionId, Network, Side, wake};
 use super::{Shared, lock};

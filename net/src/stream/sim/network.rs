@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::task::Waker;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::SimNetOptions;
 use super::connection::{Connection, Packet};

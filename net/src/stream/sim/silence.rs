@@ -10,7 +10,7 @@
 use std::io;
 use std::net::IpAddr;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::super::socket::{PROBE_INTERVAL, SILENCE_MAX};
 use super::connection::Packet;

@@ -7,7 +7,7 @@
 //! *Not here*: names (tree.rs), time and faults (world.rs).
 
 use super::super::BLOCK_BYTES;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use std::collections::BTreeMap;
 use std::ops::Range;

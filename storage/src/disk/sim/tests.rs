@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::disk::{BLOCK_BYTES, Disk, DiskErrorReason, File, IoBuffer, OpenMode};
-use rand::Rng;
+use rand::RngExt;
 use std::collections::BTreeSet;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;

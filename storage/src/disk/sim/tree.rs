@@ -8,7 +8,7 @@
 
 use super::super::{DirEntry, DiskErrorReason};
 use super::image::{Loss, Sequence, SimInode};
-use rand::Rng;
+use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 

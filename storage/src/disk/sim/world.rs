@@ -12,7 +12,7 @@ use std::task::Waker;
 
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::super::{BLOCK_BYTES, DiskErrorReason};
 use super::faults::{Fault, FaultOn};

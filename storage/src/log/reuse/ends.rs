@@ -51,7 +51,7 @@ pub(super) struct End {
 impl End {
     /// Searches the contents of tables.
     pub(super) fn find(tables: &[u8], id: u64) -> Option<End> {
-        let mut all = tables.chunks_exact(MARK_BYTES).map(|mark| mark.split_at(CHECKED_BYTES));
+        let mut all = tables.as_chunks::<MARK_BYTES>().0.iter().map(|mark| mark.split_at(CHECKED_BYTES));
         let (mut fields, _) = all.find(|(fields, crc)| {
             fields.starts_with(&id.to_be_bytes()) && crc32c::crc32c(fields).to_be_bytes() == **crc
         })?;

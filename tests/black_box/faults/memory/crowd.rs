@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use api::TABLE;
 use kafka_protocol::messages::ApiVersionsRequest;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use uuid::Uuid;

@@ -108,7 +108,7 @@ impl Client {
         let assignment = SyncGroupRequestAssignment::default()
             .with_member_id(joined.member.clone())
             .with_assignment(Bytes::from_static(b"all"));
-        let names = |name| Some(text(name)).filter(|_| version >= 5);
+        let names = |name| (version >= 5).then(|| text(name));
         let request = requests::sync_group(&joined.group, &joined.member, joined.generation)
             .with_protocol_type(names("test"))
             .with_protocol_name(names("p"))
@@ -120,7 +120,7 @@ impl Client {
     fn sync_group(&mut self) {
         let (joined, synced) = self.synced(self.version);
         assert_eq!((synced.error_code, &synced.assignment[..]), (0, &b"all"[..]));
-        let names = |name| Some(text(name)).filter(|_| self.version >= 5);
+        let names = |name| (self.version >= 5).then(|| text(name));
         let stranger = requests::sync_group(&joined.group, "nobody", 1)
             .with_protocol_type(names("test"))
             .with_protocol_name(names("p"));

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::ops::Range;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::Plan;
 use crate::options::{JAVA_BATCH_BYTES, Partitioner};

@@ -6,7 +6,7 @@
 use std::io::Write;
 
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const WORDS: &str = "GET |POST |/api/v1/|orders/|items/|status=|200 |404 |503 |user=|alice |bob |carol |latency_ms=|\
     region=|eu-west |us-east |retry |timeout |ok |cart |payment |session=|trace=|bytes=|cache |hit |miss |queue |\

@@ -39,10 +39,9 @@ fn home() -> PathBuf {
 fn compiled() -> Result<PathBuf> {
     let mut found = Vec::new();
     for profile in folders(&workspace::target())? {
-        for package in folders(&profile.join("build")).unwrap_or_default() {
-            let library = package.join("out/src/librdkafka.a");
-            if package.file_name().is_some_and(|name| name.to_string_lossy().starts_with(CRATE)) && library.exists() {
-                found.push((fs::metadata(library)?.modified()?, package.join("out")));
+        for unit in folders(&profile.join("build").join(CRATE)).unwrap_or_default() {
+            if let Ok(library) = fs::metadata(unit.join("out/src/librdkafka.a")) {
+                found.push((library.modified()?, unit.join("out")));
             }
         }
     }

@@ -20,7 +20,7 @@ mod requests;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 /// How much memory a decoder may take for each byte of the input, in addition to `BYTES_AT_LEAST`.
 const BYTES_FOR_EACH: usize = 512;

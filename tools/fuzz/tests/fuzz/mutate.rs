@@ -1,6 +1,6 @@
 //! Mutates a valid input: changes bits, bytes and lengths, cuts it, or splices in pieces of other inputs.
 
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 
 /// Wire-encoded boundary values that tend to break code that does not validate them.
 const LIES: [&[u8]; 12] = [

@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use model::injected::CopierFaults;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::Client;
 use crate::check::import::{Stage, TakeOver};

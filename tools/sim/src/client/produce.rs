@@ -13,7 +13,7 @@ use kafka_client::requests;
 use kafka_protocol::messages::ProduceRequest;
 use model::ProducerId;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::Client;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use extensions::import::SOURCE;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::topic::DAY_MS;

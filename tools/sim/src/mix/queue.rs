@@ -1,6 +1,6 @@
 //! What [`Feature::Queues`](super::Feature::Queues) adds to a mix that is otherwise complete.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::{Mix, pick};

@@ -1,7 +1,7 @@
 //! What [`Feature::Tiering`] adds to a mix that is otherwise complete.
 
 use metadata::image::{DELETE_INHERITED, TIERED};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 
@@ -48,7 +48,7 @@ impl Mix {
         }
         if !self.has(Feature::LoneFault) {
             let count = dice.random_range(1..=3);
-            self.strikes.extend(StoreFault::ALL.choose_multiple(dice, count).copied().map(Strike::Store));
+            self.strikes.extend(StoreFault::ALL.sample(dice, count).copied().map(Strike::Store));
             self.allow_for_spoilt_objects();
         } else if dice.random() {
             self.strikes = vec![Strike::Store(pick(dice, &[StoreFault::Down, StoreFault::Frozen]))];

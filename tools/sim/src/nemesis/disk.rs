@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use cluster::limits;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 use storage::disk::{Fault, FaultOn, SimDisk};
 

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::{MS, Mend, Nemesis, SECOND};

@@ -1,6 +1,6 @@
 //! Restarts a broker as an operator does, and lets it crash during the stop, during the start, or soon after it.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Mend, Nemesis};
 use crate::world::{Crash, MS, MachineId, SECOND, World};

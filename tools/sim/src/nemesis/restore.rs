@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use metadata::image::{Image, Partition};
 use model::{BrokerId, level};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
 
 use super::{Mend, Nemesis};

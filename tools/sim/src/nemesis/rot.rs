@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use records::batch::{BatchHeader, HEADER_BYTES, batches};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use remote_store::sim::Spoilt;
 
 use super::{Mend, Nemesis};

@@ -4,7 +4,7 @@
 //! every audit slow.
 
 use kafka_client::requests;
-use rand::Rng;
+use rand::RngExt;
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::{Operator, PATIENCE_NS, Step};

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use kafka_client::requests::{self, text};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignment;
 use model::{PartitionId, TopicId};
-use rand::Rng;
+use rand::RngExt;
 use records::batch::batches;
 
 use super::{Operator, PATIENCE_NS, Step};

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use kafka_client::requests;
 use metadata::image::Partition;
 use model::BrokerId;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use records::batch::{BatchBuilder, NewRecord};
 

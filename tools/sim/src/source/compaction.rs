@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use records::batch::{BatchHeader, DELETE_HORIZON, HEADER_BYTES};
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use net::stream::sim::SimNetOptions;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use runtime::shortage;
 use storage::disk::{DiskErrorReason, Fault, FaultOn};

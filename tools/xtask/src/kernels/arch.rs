@@ -4,14 +4,12 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use project::build;
-use project::command::{capture, cargo, command, quietly, run};
-use project::install::{Need, ensure_packages, once};
+use project::command::{capture, cargo, command, run};
+use project::install::{Need, ensure_packages};
 
 const ARM_TARGET: &str = "aarch64-unknown-linux-gnu";
-/// The release of Rust that is installed if the default compiler lacks the standard library for ARM.
-const CROSS_RUST: &str = "1.94.0";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Arch {
@@ -78,25 +76,11 @@ impl Arch {
 /// Builds the broker for ARM, and returns its path. The profile is `dev`, because optimising would take longer than it
 /// saves in the guest.
 fn cross_build() -> Result<PathBuf> {
+    let library = capture(&mut command("rustc", ["--print=target-libdir", "--target", ARM_TARGET]))?;
+    ensure!(Path::new(library.trim()).exists(), "run `rustup target add {ARM_TARGET}`");
     let folder = super::home().join("build");
     let mut build = cargo(["build", "--quiet", "--package=chronik", "--bin=chronik-server", "--target", ARM_TARGET]);
-    build.arg("--target-dir").arg(&folder).env("RUSTC", cross_compiler()?).env("CARGO_INCREMENTAL", "0");
+    build.arg("--target-dir").arg(&folder).env("CARGO_INCREMENTAL", "0");
     run(build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", Arch::Aarch64.tool("gcc")))?;
     Ok(folder.join(ARM_TARGET).join("debug/chronik-server"))
-}
-
-/// Returns a rustc that can compile for ARM. Installs one from conda-forge if the default one cannot.
-fn cross_compiler() -> Result<PathBuf> {
-    let library = capture(&mut command("rustc", ["--print=target-libdir", "--target", ARM_TARGET]))?;
-    if Path::new(library.trim()).exists() {
-        return Ok("rustc".into());
-    }
-    let folder = super::home().join("rust");
-    let packages = ["rust", "rust-std-x86_64-unknown-linux-gnu", &format!("rust-std-{ARM_TARGET}")];
-    // Without `--no-deps`, micromamba would also install a second C toolchain.
-    let mut create = command("micromamba", ["create", "-y", "--no-deps", "-c", "conda-forge", "-p"]);
-    create.arg(folder.join("env")).args(packages.map(|name| format!("{name}={CROSS_RUST}")));
-    once(&folder, CROSS_RUST, || quietly(&mut create))
-        .with_context(|| format!("run `rustup target add {ARM_TARGET}`, or install micromamba"))?;
-    Ok(folder.join("env/bin/rustc"))
 }

@@ -12,7 +12,7 @@ use super::{BatchHeader, HEADER_BYTES};
 #[derive(Clone, Debug, Default)]
 pub struct SharedBatches {
     /// A batch may lie in several.
-    pieces: SmallVec<[Bytes; 1]>,
+    pieces: SmallVec<Bytes, 1>,
     bytes: usize,
     held_bytes: usize,
 }

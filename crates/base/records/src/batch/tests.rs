@@ -349,7 +349,7 @@ fn a_recompressed_batch_changes_only_in_its_codec() {
 
 /// Returns pseudorandom bytes that are the same in every run.
 fn random_bytes(count: usize) -> Vec<u8> {
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     let mut random = rand::rngs::SmallRng::seed_from_u64(1);
     (0..count).map(|_| random.random()).collect()
 }

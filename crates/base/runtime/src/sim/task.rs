@@ -155,7 +155,7 @@ impl Ready {
             .enumerate()
             .filter(|(executor, lists)| !(lists.round.is_empty() && lists.next_round.is_empty()) && runs(*executor))
             .map(|(executor, _)| executor);
-        let candidates: smallvec::SmallVec<[usize; 16]> = candidates.collect();
+        let candidates: smallvec::SmallVec<usize, 16> = candidates.collect();
         if candidates.is_empty() {
             return None;
         }

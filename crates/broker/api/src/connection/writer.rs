@@ -161,7 +161,7 @@ impl Batch {
     /// between them.
     async fn write(&self, broker: &Broker, write: &mut WriteHalf) -> io::Result<()> {
         let piece_bytes = if self.has_backlog { broker.shard.dirs.busy().response_piece_bytes() } else { usize::MAX };
-        let (mut piece, mut bytes) = (SmallVec::<[&[u8]; 8]>::new(), 0);
+        let (mut piece, mut bytes) = (SmallVec::<&[u8], 8>::new(), 0);
         for slice in self.frames.iter().flat_map(|frame| frame.chunks(piece_bytes)) {
             if bytes >= piece_bytes {
                 write.write_all_vectored(&std::mem::take(&mut piece)).await?;

@@ -57,7 +57,7 @@ pub(crate) struct Pending {
     draft: Option<Draft>,
     /// The errors of the shards so far.
     errors: Vec<(Slot, ProduceError)>,
-    calls: SmallVec<[ShardCall; 1]>,
+    calls: SmallVec<ShardCall, 1>,
 }
 
 /// The call to one shard, and where its outcomes go in the response.
@@ -67,11 +67,11 @@ struct ShardCall {
 }
 
 type Slot = (Blank, PartitionId);
-type Slots = SmallVec<[Slot; 1]>;
+type Slots = SmallVec<Slot, 1>;
 
 /// The parts for each shard, in the order of the shards.
 struct PartsByShard {
-    shards: SmallVec<[(ShardId, Slots, Vec<ProducePart>); 1]>,
+    shards: SmallVec<(ShardId, Slots, Vec<ProducePart>), 1>,
     /// How many parts a shard probably gets.
     share: usize,
 }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::{Close, Header};
 
 /// The pieces of a frame, in order.
-pub(crate) type Frame = SmallVec<[Bytes; 1]>;
+pub(crate) type Frame = SmallVec<Bytes, 1>;
 
 /// Smallest field that is kept by reference; smaller ones are cheaper to copy.
 pub(crate) const LARGE_FIELD_BYTES_MIN: usize = 4096;

@@ -32,7 +32,7 @@ pub struct Subscribe {
     pub feed: Arc<FeedSender>,
     pub read_number: u64,
     /// For each partition of the read request, in that order, its index in the table of the fetch session.
-    pub slots: SmallVec<[Slot; 2]>,
+    pub slots: SmallVec<Slot, 2>,
 }
 
 pub struct Unsubscribe {

@@ -107,7 +107,7 @@ impl Window {
     /// Returns whether the size has changed.
     fn resize(&self, by: isize) -> bool {
         let resized = |size: usize| size.checked_add_signed(by).filter(|it| (1..=self.size_max).contains(it));
-        self.size.fetch_update(Relaxed, Relaxed, resized).is_ok()
+        self.size.try_update(Relaxed, Relaxed, resized).is_ok()
     }
 }
 

@@ -25,7 +25,7 @@ impl HttpConnector for CredentialsConnector {
         // service.
         let asked = options.get_config_value(&ClientConfigKey::ConnectTimeout);
         let seconds = asked.and_then(|text| text.strip_suffix('s')?.parse().ok());
-        let builder = Client::builder().connect_timeout(seconds.map_or(self.request_timeout, Duration::from_secs));
+        let builder = https::client().connect_timeout(seconds.map_or(self.request_timeout, Duration::from_secs));
         let client = transport::build_http_client(builder.timeout(self.request_timeout), options)?;
         Ok(HttpClient::new(CredentialsTransport(client)))
     }

@@ -113,7 +113,7 @@ pub(super) struct Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let builder = Client::builder().connect_timeout(self.connect_limit).tcp_user_timeout(UNACKNOWLEDGED_MAX);
+        let builder = https::client().connect_timeout(self.connect_limit).tcp_user_timeout(UNACKNOWLEDGED_MAX);
         Ok(HttpClient::new(Transport(build_http_client(builder, options)?)))
     }
 }
@@ -126,12 +126,12 @@ pub(super) fn build_http_client(builder: ClientBuilder, options: &ClientOptions)
         .http1_only()
         .user_agent(value(Key::UserAgent).unwrap_or_else(|| "chronik".to_owned()))
         .https_only(!is_true(value(Key::AllowHttp)))
-        .danger_accept_invalid_certs(is_true(value(Key::AllowInvalidCertificates)));
+        .tls_danger_accept_invalid_certs(is_true(value(Key::AllowInvalidCertificates)));
     if let Some(url) = value(Key::ProxyUrl) {
         let excluded = value(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
         builder = builder.proxy(Proxy::all(url).map_err(failed)?.no_proxy(excluded));
         if let Some(authority) = value(Key::ProxyCaCertificate) {
-            builder = builder.add_root_certificate(Certificate::from_pem(authority.as_bytes()).map_err(failed)?);
+            builder = builder.tls_certs_merge([Certificate::from_pem(authority.as_bytes()).map_err(failed)?]);
         }
     }
     builder.build().map_err(failed)

@@ -26,7 +26,7 @@ use crate::follow::{Followers, Truncation};
 use crate::replicas::{SessionRetryBackoff, Table};
 use crate::streams::StreamToLeader;
 
-type Spans = SmallVec<[BatchSpan; 8]>;
+type Spans = SmallVec<BatchSpan, 8>;
 /// Truncations that a frame requires.
 type Required = Vec<(PartitionId, Truncation)>;
 

@@ -96,7 +96,7 @@ impl Leaders {
             return Ok(None);
         }
         let header = peer_frame::header_with(frame.bytes(), frame.checksum(stream.version));
-        let pieces: SmallVec<[&[u8]; 16]> = [&header[..]].into_iter().chain(frame.pieces()).collect();
+        let pieces: SmallVec<&[u8], 16> = [&header[..]].into_iter().chain(frame.pieces()).collect();
         self.cx.metrics.replicated_out(frame.bytes());
         writer.begin_write(&pieces).map(Some)
     }

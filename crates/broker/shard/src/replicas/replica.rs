@@ -73,7 +73,7 @@ pub(crate) struct Leading {
     /// The log's end offset at the last undeletion of its topic, as computed when this leadership began.
     pub(super) end_at_undeletion: Option<i64>,
     /// Streams on which a follower has a session with this leader.
-    pub(crate) streams: SmallVec<[Rc<StreamToFollower>; 2]>,
+    pub(crate) streams: SmallVec<Rc<StreamToFollower>, 2>,
     /// The high watermark and log start that the streams were last told.
     offsets_told_to_followers: (HighWatermark, LogStartOffset),
     /// The last proposed change of in-sync replicas that was logged, so that each change is logged once.
@@ -86,7 +86,7 @@ pub(crate) struct Leading {
     pub(crate) tiering: LeaderTiering,
     /// The first offsets that followers need, each paired with the base offset of the batch that contains it (`None`
     /// while the search is running).
-    batch_base_searches: SmallVec<[(i64, Option<i64>); 1]>,
+    batch_base_searches: SmallVec<(i64, Option<i64>), 1>,
 }
 
 /// The base offset of the first batch that a follower needs.

@@ -22,7 +22,7 @@ pub(crate) struct LeaderTombstones {
     /// The offsets that the followers were last sent.
     pub(crate) sent: TombstoneOffsets,
     /// The followers whose whole log comes from this leader.
-    pub(super) begun_empty: SmallVec<[(BrokerId, BrokerEpoch); 2]>,
+    pub(super) begun_empty: SmallVec<(BrokerId, BrokerEpoch), 2>,
 }
 
 impl Leading {

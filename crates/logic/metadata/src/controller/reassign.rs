@@ -136,8 +136,7 @@ pub(super) fn retarget(
     target: &[BrokerId],
     policy: Policy,
 ) -> Option<Partition> {
-    let (original, meant) =
-        (BrokerList::from_slice(before.holders()), meant_asynchronous(image, topic, before, target));
+    let (original, meant) = (BrokerList::from(before.holders()), meant_asynchronous(image, topic, before, target));
     let is_needed = |id: &BrokerId| original.contains(id) || before.isr.contains(id) || before.elr.contains(id);
     let removing: BrokerList =
         before.replicas.iter().copied().filter(|id| !target.contains(id) && is_needed(id)).collect();
@@ -236,11 +235,11 @@ fn promoted(moving: &Partition, meant: &[BrokerId]) -> Partition {
 fn completed(moving: &Partition, meant: &[BrokerId]) -> Partition {
     let (target, synchronous) = (moving.target(), without(meant, moving.target()));
     Partition {
-        replicas: BrokerList::from_slice(target),
+        replicas: BrokerList::from(target),
         isr: within(&synchronous, &moving.isr),
         elr: within(&synchronous, &moving.elr),
         offline: within(target, &moving.offline),
-        asynchronous: BrokerList::from_slice(meant),
+        asynchronous: BrokerList::from(meant),
         original: BrokerList::new(),
         adding: BrokerList::new(),
         removing: BrokerList::new(),

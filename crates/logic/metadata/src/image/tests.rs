@@ -77,10 +77,10 @@ fn fit(image: &Image, kind: u8, pick: usize, value: u8) -> Option<Action> {
             default_stride: u32::from(value / 2),
             partitions: vec![],
         }),
-        7 if value.is_multiple_of(2) => match image.brokers().keys().next() {
-            Some(broker) => Action::BeginLeaving(BeginLeaving { broker: broker.0, partitions: vec![] }),
-            None => return None,
-        },
+        7 if value.is_multiple_of(2) => {
+            let broker = image.brokers().keys().next()?;
+            Action::BeginLeaving(BeginLeaving { broker: broker.0, partitions: vec![] })
+        }
         7 => Action::AllocateProducerIds(AllocateProducerIds {
             broker: 1,
             first: image.next_producer_id().0,

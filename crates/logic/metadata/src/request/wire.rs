@@ -20,7 +20,7 @@ thread_local! {
 }
 
 pub fn encode(value: &impl Serialize, version: u32) -> Vec<u8> {
-    in_version(version, || postcard::to_stdvec(value)).expect("writing plain data to memory does not fail")
+    in_version(version, || postcard::to_vec(value)).expect("writing plain data to memory does not fail")
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], version: u32) -> Result<T, String> {

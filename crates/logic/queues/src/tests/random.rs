@@ -5,7 +5,7 @@ use std::ops::Range;
 use model::injected::ShareFaults;
 use model::share::{Progress, ShareConfig};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{CONFIG, holder, ms};
 use crate::{Acknowledgement, AcquireMode, Demand, Grant, Queue, Verdict};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::transaction::{Enlist, Outcome, Producer};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use transactions::{
     Action, AddPartitions, EndTransaction, InitProducer, LAST_EPOCH, Response, Ticket, Transactions, WriteError, record,
 };

@@ -30,7 +30,7 @@ pub(super) enum PartitionFailure {
 pub(super) struct ResponseDraft {
     /// The records or the error of each partition that was read or has had a delivery, in the order in which the
     /// partitions were first added.
-    outcomes: SmallVec<[(Slot, PartitionOutcome); 1]>,
+    outcomes: SmallVec<(Slot, PartitionOutcome), 1>,
     /// For each partition, the index of its entry in `outcomes`.
     outcome_indexes: BTreeMap<Slot, usize>,
     /// The bytes that the gathered records and their aborted transactions take in the response.

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use super::epoch;
 use super::wire::{PartitionOffsets, TopicKey};
 
-pub(super) type Slots = SmallVec<[Slot; 4]>;
+pub(super) type Slots = SmallVec<Slot, 4>;
 
 #[derive(Default)]
 pub(super) struct SessionPartitions {

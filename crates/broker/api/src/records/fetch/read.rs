@@ -26,9 +26,9 @@ struct ReadTarget {
     part: FetchPart,
 }
 
-type ReadTargets = SmallVec<[ReadTarget; 1]>;
+type ReadTargets = SmallVec<ReadTarget, 1>;
 /// The partitions that one call to a shard reads.
-type ShardCallTargets<'a> = SmallVec<[&'a ReadTarget; 4]>;
+type ShardCallTargets<'a> = SmallVec<&'a ReadTarget, 4>;
 
 impl RecordGatherer<'_> {
     pub(super) async fn read_due_partitions(&mut self) -> Result<(), Stopping> {
@@ -94,7 +94,7 @@ impl RecordGatherer<'_> {
         Ok(targets)
     }
 
-    fn resolve_and_authorize(&self, slots: &[Slot]) -> SmallVec<[Result<PartitionId, PartitionFailure>; 1]> {
+    fn resolve_and_authorize(&self, slots: &[Slot]) -> SmallVec<Result<PartitionId, PartitionFailure>, 1> {
         let image = self.context.broker.shard.cx.view.borrow_image();
         let unknown = match self.context.header.version {
             TOPIC_IDS_SINCE.. => ResponseError::UnknownTopicId,
@@ -155,12 +155,12 @@ impl RecordGatherer<'_> {
     async fn read(&mut self, targets: &[ReadTarget]) -> Result<(), Stopping> {
         let unread = Unread::OnDisk { bytes_max: usize::MAX };
         let all = targets.iter().enumerate().map(|(index, it)| Wanted { index, bytes_max: it.part.bytes_max, unread });
-        let mut all = SmallVec::<[_; 4]>::from_iter(all);
+        let mut all = SmallVec::<_, 4>::from_iter(all);
         if all.len() > 1 {
             let without_room =
                 all.iter().map(|it| Wanted { bytes_max: 0, unread: Unread::InMemory { bytes: 0 }, ..*it });
             self.ask_shards(targets, without_room, None).await?;
-            all.retain(|wanted| {
+            all.retain_mut(|wanted| {
                 let obstacle = self.draft.fetched(targets[wanted.index].slot).and_then(|fetched| fetched.obstacle);
                 let Some(Obstacle::NoRoom(unread)) = obstacle else { return false };
                 wanted.unread = unread;
@@ -189,7 +189,7 @@ impl RecordGatherer<'_> {
         mut first_batch_bytes_max: Option<usize>,
     ) -> Result<(), Stopping> {
         let RequestContext { broker, session, .. } = self.context;
-        let mut calls = SmallVec::<[(ShardId, ShardCallTargets<'_>, ShardFetch); 1]>::new();
+        let mut calls = SmallVec::<(ShardId, ShardCallTargets<'_>, ShardFetch), 1>::new();
         for Wanted { index, bytes_max, unread } in wave {
             let target = &targets[index];
             let place = calls.binary_search_by_key(&target.shard, |(known, ..)| *known).unwrap_or_else(|place| {
@@ -206,7 +206,7 @@ impl RecordGatherer<'_> {
             asked.push(target);
         }
         let mut local = None;
-        let mut replies = SmallVec::<[_; 1]>::new();
+        let mut replies = SmallVec::<_, 1>::new();
         let together = broker.mesh.call_group(calls.len());
         for (shard, asked, mut call) in calls {
             session.affinity.on_call(shard);

@@ -59,7 +59,7 @@ pub(super) fn encode(
         ResponsePartition { topic: &known.topic, index: known.index, content }
     };
     let slots = if session.is_explicit() { &changed[..] } else { partitions.in_latest_request() };
-    let listed = SmallVec::<[_; 4]>::from_iter(slots.iter().map(list));
+    let listed = SmallVec::<_, 4>::from_iter(slots.iter().map(list));
     let head = Head { pause_ms: context.pause_ms(), session_id: session.id };
     let frame = wire::write(context.header, head, &listed, &hints.of_fetch())?;
     context.session.held.keep(permit, frame.iter().map(Bytes::len).sum::<usize>().saturating_sub(draft.bytes()));

@@ -94,7 +94,7 @@ impl SessionSubscriptions {
     }
 
     /// Builds the field of a read request that asks `shard` to deliver later records of the partitions in `slots`.
-    pub(super) fn build_subscribe(&mut self, shard: ShardId, slots: SmallVec<[Slot; 2]>) -> Subscribe {
+    pub(super) fn build_subscribe(&mut self, shard: ShardId, slots: SmallVec<Slot, 2>) -> Subscribe {
         self.subscribed_shards.insert(shard);
         self.last_read_number += 1;
         Subscribe { feed: self.feed.sender().clone(), read_number: self.last_read_number, slots }

@@ -22,7 +22,7 @@ pub(super) struct Wanted {
 
 /// Takes the partitions of the next wave from `waiting`, at least one, and lowers their limits to their part of `room`.
 /// With `is_first`, the first one may exceed its limit by a batch.
-pub(super) fn next(waiting: &mut &[Wanted], room: usize, is_first: bool) -> SmallVec<[Wanted; 4]> {
+pub(super) fn next(waiting: &mut &[Wanted], room: usize, is_first: bool) -> SmallVec<Wanted, 4> {
     // Leave room for records that have arrived since the shards were asked.
     let slack = room / (2 * waiting.len());
     let (mut wave, mut free) = (SmallVec::new(), room);

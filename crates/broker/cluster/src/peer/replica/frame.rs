@@ -23,7 +23,7 @@ const LARGE_BYTES: usize = 2 << 10;
 pub struct LeaderFrame<'a> {
     pub entries: &'a mut EntryWriter,
     /// Runs of whole batches, each with the position in `entries` at which it belongs.
-    runs: SmallVec<[(usize, Cow<'a, [u8]>); 4]>,
+    runs: SmallVec<(usize, Cow<'a, [u8]>), 4>,
     run_bytes: usize,
 }
 

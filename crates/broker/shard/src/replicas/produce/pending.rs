@@ -10,7 +10,7 @@ use mesh::message::{ProduceOutcome, ShardProduce};
 use model::Monotonic;
 use replication::ProduceTicket;
 use slab::Slab;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::context::Context;
 
@@ -44,7 +44,7 @@ pub(crate) struct PendingCalls {
 
 struct PendingCall {
     unfinished_parts: usize,
-    outcomes: SmallVec<[Option<ProduceOutcome>; 1]>,
+    outcomes: SmallVec<Option<ProduceOutcome>, 1>,
     caller: Caller,
     received_at: Monotonic,
     /// When the call's batches were appended, which begins the latency stage `acks`. `None` during the append, which
@@ -76,7 +76,7 @@ impl PendingCalls {
     pub(super) fn insert_produce(&self, parts: usize, caller: Caller, received_at: Monotonic) -> CallKey {
         self.insert(PendingCall {
             unfinished_parts: parts,
-            outcomes: smallvec![None; parts],
+            outcomes: std::iter::repeat_n(None, parts).collect(),
             caller,
             received_at,
             appended_at: None,
@@ -96,7 +96,7 @@ impl PendingCalls {
     ) -> ProduceTicket {
         let key = self.insert(PendingCall {
             unfinished_parts: 1,
-            outcomes: smallvec![None],
+            outcomes: SmallVec::from([None]),
             caller,
             received_at: now,
             appended_at: Some(now),

@@ -28,7 +28,7 @@ pub(super) const DISK_SHARE_LOW: f64 = 0.75;
 /// Even an evacuation leaves this much free, or a twentieth of a small disk.
 const DISK_RESERVE_BYTES: f64 = (1 << 30) as f64;
 
-pub(super) type Indexes = SmallVec<[usize; 4]>;
+pub(super) type Indexes = SmallVec<usize, 4>;
 
 pub(super) struct Layout {
     pub(super) nodes: Vec<Node>,

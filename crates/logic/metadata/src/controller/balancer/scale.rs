@@ -131,7 +131,7 @@ impl Scale {
 
 /// A broker is compared with those that it can exchange replicas with: those of its site, or of all homes.
 fn pool(node: &Node) -> Option<usize> {
-    Some(node.location.site).filter(|_| !node.is_home)
+    (!node.is_home).then_some(node.location.site)
 }
 
 fn add(sum: &mut Weight, weight: Weight, factor: f64) {
