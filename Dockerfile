@@ -2,7 +2,7 @@
 #
 #   docker build --build-arg BUILD_COMMIT=$(git rev-parse --short=8 HEAD) -t chronik .
 
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 ARG BUILD_COMMIT

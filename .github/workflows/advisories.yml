@@ -19,5 +19,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: rustup default 1.100
       - run: cargo install --locked cargo-deny --version '^0.19'
       - run: cargo deny --workspace --locked check advisories

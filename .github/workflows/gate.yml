@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The gate installs Debian's packages. The compiler is pinned, because a new lint of clippy fails the gate.
-      image: rust:1.95-bookworm
+      image: rust:1.100-trixie
       # The gate fails if it must skip a test, and the tests use io_uring, mounts, network namespaces, cgroups and IPv6.
       # In a cgroup namespace of its own, the container could not limit the memory of a new cgroup.
       options: >-
@@ -27,11 +27,19 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      # Debian's Go is too old for the test clients.
+      # Debian's releases of these languages are too old for the test clients.
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: "1.27"
           cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26"
+      - uses: actions/setup-python@v6
       # The gate installs cargo-deny, actionlint and SeaweedFS with micromamba.
       - uses: mamba-org/setup-micromamba@v2
         with:

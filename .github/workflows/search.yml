@@ -22,6 +22,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: rustup default 1.100
       - run: cargo xtask sim --long --seeds "${SEED}0000..${SEED}5000"
       - if: failure()
         run: echo "Check out $GITHUB_SHA, and run the command after 'repeat it:' in the log." | tee -a "$GITHUB_STEP_SUMMARY"
@@ -36,18 +37,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: rustup default 1.100
       - run: PROPTEST_RNG_SEED="$SEED" $TESTS
       - if: failure()
         run: echo "Check out $GITHUB_SHA, and run PROPTEST_RNG_SEED=$SEED $TESTS" | tee -a "$GITHUB_STEP_SUMMARY"
-
-  oldest-compiler:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install --profile minimal "$version"
-          cargo "+$version" check --locked

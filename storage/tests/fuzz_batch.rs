@@ -215,7 +215,7 @@ fn read(records: &Records<'_>) {
     }
     let newest = records.newest();
     if let Ok(Some((_, timestamp))) = newest {
-        assert!(matches!(records.first_since(timestamp), Ok(Some((_, found))) if found == timestamp));
+        std::assert_matches!(records.first_since(timestamp), Ok(Some((_, found))) if found == timestamp);
     }
 }
 

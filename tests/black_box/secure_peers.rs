@@ -83,7 +83,7 @@ fn a_cluster_changes_to_tls_under_load_and_then_refuses_all_but_its_brokers() {
     let connect = || Peer::connect(&cluster, 1);
     for hello in PURPOSES.map(|purpose| hello(&cluster, 1, purpose)) {
         let reply = connect().say(&hello);
-        assert!(matches!(&reply, HelloReply::Refused(it) if it.reason.contains("peer.tls=require")), "{reply:?}");
+        std::assert_matches!(&reply, HelloReply::Refused(it) if it.reason.contains("peer.tls=require"));
         let try_as = |identity| Peer(tls(connect().0, &files, "peers", identity)).try_say(&hello);
         for (identity, alert) in [(Some("client"), "UnknownCA"), (None, "CertificateRequired")] {
             let error = try_as(identity).expect_err("it is no broker");
@@ -129,7 +129,7 @@ fn silent_connections_to_the_peer_port_give_way_to_a_broker() {
     let hello = hello(&cluster, 1, Purpose::Control);
     // An eighth of the descriptors may be without a hello.
     let silent: Vec<Peer<TcpStream>> = (0..60).map(|_| Peer::connect(&cluster, 1)).collect();
-    assert!(matches!(Peer::connect(&cluster, 1).say(&hello), HelloReply::Welcome(_)));
+    std::assert_matches!(Peer::connect(&cluster, 1).say(&hello), HelloReply::Welcome(_));
     cluster[1].await_logged("too many connections to the peer port send no hello");
     drop(silent);
 }

@@ -62,9 +62,9 @@ fn negative_and_oversized_lengths_are_errors_and_take_no_memory() {
     reactor::block_on(async {
         let (mut frames, mut write, _peer_read) = reader().await;
         write.write_all_vectored(&[&(-1i32).to_be_bytes(), &i32::MAX.to_be_bytes()]).await.expect("it is open");
-        assert!(matches!(frames.next_length().await, Err(FrameError::Negative(-1))));
+        std::assert_matches!(frames.next_length().await, Err(FrameError::Negative(-1)));
         let error = frames.next_length().await.expect_err("too large");
-        assert!(matches!(error, FrameError::TooLarge { bytes: 0x7fff_ffff, max: MAX }));
+        std::assert_matches!(error, FrameError::TooLarge { bytes: 0x7fff_ffff, max: MAX });
         assert!(frames.buffer.capacity() <= READ_BYTES_MAX);
     });
 }

@@ -54,18 +54,14 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Vec<(PartitionId, Checkpoint)>, Str
         return Err(format!("it has {} bytes for {count} entries", entries.len()));
     }
     let (entries, _) = entries.as_chunks::<ENTRY_BYTES>();
-    entries
-        .iter()
-        .map(|entry| decode_entry(entry).ok_or("an entry has no valid value".into()))
-        .collect()
+    entries.iter().map(|entry| decode_entry(entry).ok_or("an entry has no valid value".into())).collect()
 }
 
 fn decode_entry(entry: &[u8]) -> Option<(PartitionId, Checkpoint)> {
     let (topic_id, rest) = entry.split_first_chunk::<16>()?;
     let (partition, rest) = rest.split_first_chunk::<4>()?;
     let partition = i32::from_be_bytes(*partition);
-    let mut offsets =
-        rest.as_chunks().0.iter().copied().map(i64::from_be_bytes);
+    let mut offsets = rest.as_chunks().0.iter().copied().map(i64::from_be_bytes);
     let checkpoint = Checkpoint {
         recovery_point: offsets.next()?,
         high_watermark: offsets.next()?,

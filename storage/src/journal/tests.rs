@@ -165,7 +165,7 @@ fn a_damaged_entry_before_a_good_one_keeps_the_broker_from_starting() {
         assert!(rig.sim.flip_bit(&rig.path(half), 100, 3));
         let damaged = rig.replay();
         match half {
-            0 => assert!(matches!(damaged, Err(ReplayError::Damaged { .. })), "{damaged:?}"),
+            0 => std::assert_matches!(damaged, Err(ReplayError::Damaged { .. })),
             // The damaged entry is the last one, so it looks like an unfinished write that was never acknowledged.
             _ => assert_eq!(damaged, Ok(2 * (140 << 10))),
         }

@@ -68,10 +68,10 @@ fn sequences_go_on_after_a_marker_unless_it_raises_the_epoch() {
     assert_eq!(table.states(), [state]);
     assert_eq!(table.check(&in_transaction(batch(1, 0, 1, 0))), Ok(ProducerVerdict::Append));
     assert_eq!(table.check(&in_transaction(batch(1, -1, 1, 0))), Ok(ProducerVerdict::Append), "a coordinator's batch");
-    assert!(matches!(
+    std::assert_matches!(
         table.check(&in_transaction(batch(0, -1, 1, 0))),
         Err(SequenceError::InvalidProducerEpoch { .. })
-    ));
+    );
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn a_producer_may_have_gone_on_in_offsets_that_compaction_has_emptied() {
         for next in [batch(0, 3, 1, 0), batch(0, 5, 1, 0), batch(1, 3, 1, 0)] {
             assert_eq!(table.check(&next), Ok(ProducerVerdict::First));
         }
-        assert!(matches!(table.check(&batch(0, 0, 2, 0)), Ok(ProducerVerdict::Duplicate { .. })));
+        std::assert_matches!(table.check(&batch(0, 0, 2, 0)), Ok(ProducerVerdict::Duplicate { .. }));
         assert_eq!([1, 6].map(|sequence| expected_of(table.check(&batch(0, sequence, 1, 0)))), [Some(2); 2]);
         table.advance(&batch(0, 3, 1, 5), 0);
         assert_eq!(expected_of(table.check(&batch(0, 5, 1, 0))), Some(4), "the table has proof again");
@@ -217,10 +217,10 @@ fn a_newer_epoch_begins_at_zero_and_fences_the_older() {
     assert_eq!(expected_of(table.check(&batch(4, 10, 1, 0))), Some(0));
     assert_eq!(table.check(&batch(4, 0, 10, 0)), Ok(ProducerVerdict::Append), "the same numbers, but no retry");
     table.advance(&batch(4, 0, 1, 10), 0);
-    assert!(matches!(
+    std::assert_matches!(
         table.check(&batch(3, 0, 10, 0)),
         Err(SequenceError::InvalidProducerEpoch { found: 3, current: 4, .. })
-    ));
+    );
 }
 
 #[test]
@@ -229,10 +229,10 @@ fn sequences_wrap_to_zero() {
     [batch(0, i32::MAX - 3, 2, 0), batch(0, i32::MAX - 1, 3, 2)].iter().for_each(|batch| table.advance(batch, 0));
     assert_eq!(table.check(&batch(0, 1, 1, 0)), Ok(ProducerVerdict::Append));
     assert_eq!(expected_of(table.check(&batch(0, 0, 1, 0))), Some(1));
-    assert!(matches!(
+    std::assert_matches!(
         table.check(&batch(0, i32::MAX - 1, 3, 0)),
         Ok(ProducerVerdict::Duplicate { base_offset: 2, .. })
-    ));
+    );
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn a_restart_keeps_the_idle_time_of_each_producer() {
         }
         table.expire(NOW + 41 * MINUTE, 100 * MINUTE);
         assert_eq!(table.len(), 1, "the one that was idle for an hour before has gone");
-        assert!(matches!(table.check(&of(2, 0, 0, 1, 0)), Ok(ProducerVerdict::Duplicate { .. })));
+        std::assert_matches!(table.check(&of(2, 0, 0, 1, 0)), Ok(ProducerVerdict::Duplicate { .. }));
     }
 }
 
@@ -414,7 +414,7 @@ fn a_truncation_removes_later_batches_or_reports_that_a_rebuild_is_needed() {
     let mut cut = table(&batches);
     assert!(cut.truncate_to(60));
     assert_eq!(expected_of(cut.check(&batch(0, 70, 10, 0))), Some(60));
-    assert!(matches!(cut.check(&batch(0, 50, 10, 0)), Ok(ProducerVerdict::Duplicate { .. })));
+    std::assert_matches!(cut.check(&batch(0, 50, 10, 0)), Ok(ProducerVerdict::Duplicate { .. }));
     assert!(cut.truncate_to(60));
     assert!(!cut.truncate_to(30), "batches 0 to 2 are in the log, and no longer here");
     assert!(cut.is_empty());

@@ -129,7 +129,7 @@ fn reading_after_the_last_offset_returns_an_error() {
     let consumer = load::reader(&bootstrap, &topic, 0, 7);
     let answer = consumer.poll(LIMIT).expect("an answer").map(|message| message.offset());
     let code = answer.expect_err("there is no offset 7").rdkafka_error_code();
-    assert!(matches!(code, Some(RDKafkaErrorCode::AutoOffsetReset | RDKafkaErrorCode::OffsetOutOfRange)), "{code:?}");
+    std::assert_matches!(code, Some(RDKafkaErrorCode::AutoOffsetReset | RDKafkaErrorCode::OffsetOutOfRange));
 }
 
 #[test]

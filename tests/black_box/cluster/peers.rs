@@ -48,7 +48,7 @@ fn an_invalid_peer_frame_closes_the_connection_and_causes_no_election() {
     }
     for purpose in [Purpose::Control, Purpose::Bootstrap] {
         let mut peer = Peer::connect(&cluster, controller);
-        assert!(matches!(peer.say(&hello(&cluster, controller, purpose)), HelloReply::Welcome(_)));
+        std::assert_matches!(peer.say(&hello(&cluster, controller, purpose)), HelloReply::Welcome(_));
         peer.send(&[0xff; 5000]);
         assert!(peer.is_cut_off(), "{purpose:?}");
     }

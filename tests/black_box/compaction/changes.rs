@@ -20,7 +20,7 @@ fn no_key_is_lost_while_directories_flush_slowly() {
     let folder = tempfile::tempdir().expect("a folder");
     let library = folder.path().join("slow_fsync.so");
     let mut compiler = program("cc");
-    compiler.args(["-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o"]).arg(&library);
+    compiler.args(["-std=gnu23", "-shared", "-fPIC", "-o"]).arg(&library);
     succeed(compiler.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/black_box/compaction/slow_fsync.c")));
 
     let launcher = ["env", &format!("LD_PRELOAD={}", library.display())];

@@ -119,5 +119,5 @@ fn a_fetch_that_waits_behind_an_open_transaction_keeps_what_it_has_read() {
     assert!(reads() < 1.5 * f64::from(PRODUCES), "{} reads", reads());
 
     eventually(LIMIT, "the transaction commits", || (wire.ask(&producer.end(true), 3).error_code == 0).then_some(()));
-    assert!(matches!(session.receive()[..], [(0, Told::Records(2..))]));
+    std::assert_matches!(session.receive()[..], [(0, Told::Records(2..))]);
 }

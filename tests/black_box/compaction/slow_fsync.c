@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 int fsync(int descriptor) {
-    const struct timespec delay = {.tv_nsec = 200 * 1000 * 1000};
-    nanosleep(&delay, NULL);
+    const struct timespec delay = {.tv_nsec = 200'000'000};
+    nanosleep(&delay, nullptr);
     return (int)syscall(SYS_fsync, descriptor);
 }

@@ -16,14 +16,13 @@
 
 static int backing, control;
 
-static char behaviour(void) {
+static char behaviour() {
   char says = 'w';
   while (pread(control, &says, 1, 0) == 1 && says == 's') usleep(20000);
   return says;
 }
 
-static int get_attributes(const char *path, struct stat *stat, struct fuse_file_info *info) {
-  (void)info;
+static int get_attributes(const char *path, struct stat *stat, struct fuse_file_info *) {
   memset(stat, 0, sizeof *stat);
   if (!strcmp(path, "/")) {
     stat->st_mode = S_IFDIR | 0755;
@@ -34,29 +33,25 @@ static int get_attributes(const char *path, struct stat *stat, struct fuse_file_
 }
 
 // Without the page cache, so that every read of the loop device comes here.
-static int open_disk(const char *path, struct fuse_file_info *info) {
-  (void)path;
+static int open_disk(const char *, struct fuse_file_info *info) {
   info->direct_io = 1;
   return 0;
 }
 
-static int read_disk(const char *path, char *bytes, size_t size, off_t at, struct fuse_file_info *info) {
-  (void)path, (void)info;
+static int read_disk(const char *, char *bytes, size_t size, off_t at, struct fuse_file_info *) {
   char says = behaviour();
   if (says == 'r' || says == 'f') return -EIO;
   ssize_t done = pread(backing, bytes, size, at);
   return done < 0 ? -errno : (int)done;
 }
 
-static int write_disk(const char *path, const char *bytes, size_t size, off_t at, struct fuse_file_info *info) {
-  (void)path, (void)info;
+static int write_disk(const char *, const char *bytes, size_t size, off_t at, struct fuse_file_info *) {
   if (behaviour() == 'f') return -EIO;
   ssize_t done = pwrite(backing, bytes, size, at);
   return done < 0 ? -errno : (int)done;
 }
 
-static int flush_disk(const char *path, int data_only, struct fuse_file_info *info) {
-  (void)path, (void)data_only, (void)info;
+static int flush_disk(const char *, int, struct fuse_file_info *) {
   if (behaviour() == 'l') usleep(SLOW_FLUSH_MS * 1000);
   return behaviour() == 'f' ? -EIO : 0;
 }
@@ -70,6 +65,6 @@ int main(int count, char **words) {
   control = open(words[3], O_RDONLY);
   if (backing < 0 || control < 0) return 2;
   // Each operation that waits holds a thread.
-  char *arguments[] = {words[0], "-f", "-o", "max_threads=64,max_idle_threads=64", words[1], NULL};
-  return fuse_main(5, arguments, &operations, NULL);
+  char *arguments[] = {words[0], "-f", "-o", "max_threads=64,max_idle_threads=64", words[1], nullptr};
+  return fuse_main(5, arguments, &operations, nullptr);
 }

@@ -45,7 +45,15 @@ impl BadDisk {
         fs::write(at("control"), "w").expect("a file");
         fs::create_dir(at("served")).expect("a folder");
         let mut compiler = Command::new("cc");
-        compiler.args(["-O1", "-Wall", "-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3", PROGRAM, "-lfuse3", "-o"]);
+        compiler.args([
+            "-std=gnu23",
+            "-O1",
+            "-D_FILE_OFFSET_BITS=64",
+            "-I/usr/include/fuse3",
+            PROGRAM,
+            "-lfuse3",
+            "-o",
+        ]);
         clients::succeed(compiler.arg(at("program")));
         let mut server = Command::new(at("program"));
         server.args([at("served"), at("backing"), at("control")]);

@@ -6,7 +6,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <plugin.version>4.3.1</plugin.version>
+    <plugin.version>4.4.0</plugin.version>
   </properties>
   <dependencies>
     <dependency>

@@ -5,7 +5,7 @@
 //! Invariants: installation is idempotent. If something cannot be installed, the error gives the command to run by
 //!   hand.
 //! Not here: the use of these programs (tests/black_box, tools/clients, tools/measure).
-//! Why: to pass the gate, a clone of the repository and a Rust toolchain with a C compiler must be enough.
+//! Why: to pass the gate, a clone of the repository and the languages' toolchains must be enough.
 
 pub mod conda;
 mod debian;
@@ -16,13 +16,20 @@ pub mod seaweedfs;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 pub use debian::{Need, ensure_packages};
 
+use crate::command::exists;
 use crate::workspace;
+
+/// The toolchains of the test clients, each with one of its programs. Debian's releases of them are too old.
+const TOOLCHAINS: [(&str, &str); 5] =
+    [("Go 1.27", "go"), ("Java 25", "javac"), ("Maven 3.10", "mvn"), ("Node.js 26", "npm"), ("Python 3.15", "python3")];
 
 /// Installs everything that the gate needs.
 pub fn all() -> Result<()> {
+    let missing = Vec::from_iter(TOOLCHAINS.iter().filter(|(_, program)| !exists(program)).map(|(name, _)| *name));
+    ensure!(missing.is_empty(), "the tests need {}, which you must install yourself", missing.join(", "));
     ensure_packages(Need::Build)?;
     ensure_packages(Need::Clients)?;
     ensure_packages(Need::FileSystems)?;

@@ -152,7 +152,7 @@ fn more_operations_than_the_kernels_queues_hold_all_complete() {
             poll_io().await;
             peer.write_all(b"x").unwrap();
             for task in tasks {
-                assert!(matches!(task.await, Some(Ok(()))));
+                std::assert_matches!(task.await, Some(Ok(())));
             }
         });
     }
@@ -304,7 +304,7 @@ fn more_calls_on_files_than_there_are_workers_all_complete() {
                 spawn(async move { write(&file, &[Bytes::from(vec![byte])], byte.into(), 0).await })
             };
             for task in Vec::from_iter((0..=255).map(put)) {
-                assert!(matches!(task.await, Some(Ok(1))));
+                std::assert_matches!(task.await, Some(Ok(1)));
             }
             assert_eq!(read(&file, vec![0; 256], 0, 0).await.unwrap().0, Vec::from_iter(0..=255));
         });

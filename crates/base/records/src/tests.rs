@@ -71,7 +71,7 @@ fn the_limit_on_decompressed_bytes_is_exact() {
         let built = builder().compression(codec);
         let batch = built.build();
         assert_eq!(Records::of(&batch, built.records_bytes()).unwrap().bytes(), built.records_bytes());
-        assert!(matches!(Records::of(&batch, built.records_bytes() - 1), Err(RecordsError::Decompress(_))));
+        std::assert_matches!(Records::of(&batch, built.records_bytes() - 1), Err(RecordsError::Decompress(_)));
     }
 }
 
@@ -132,11 +132,11 @@ fn a_wrong_record_count_is_refused() {
     batch[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
     batch[23..27].copy_from_slice(&(i32::MAX - 1).to_be_bytes());
     let records = Records::of(&batch, 10_000).unwrap();
-    assert!(matches!(records.iter().next(), Some(Err(RecordsError::Malformed { index: 0, .. }))));
+    std::assert_matches!(records.iter().next(), Some(Err(RecordsError::Malformed { index: 0, .. })));
     // The count is too low: the remaining records are an error, too, and are not ignored.
     batch[57..61].copy_from_slice(&2_i32.to_be_bytes());
     let records = Records::of(&batch, 10_000).unwrap();
-    assert!(matches!(records.iter().nth(2), Some(Err(RecordsError::Malformed { index: 2, .. }))));
+    std::assert_matches!(records.iter().nth(2), Some(Err(RecordsError::Malformed { index: 2, .. })));
 }
 
 #[test]

@@ -223,9 +223,9 @@ mod tests {
         assert!(ours.newest_in(1..=999).unwrap().is_some());
         *bytes.last_mut().unwrap() ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        assert!(matches!(ours.newest_in(1..=999), Err(ArchiveError::Corrupt { .. })));
+        std::assert_matches!(ours.newest_in(1..=999), Err(ArchiveError::Corrupt { .. }));
         std::fs::write(&path, snapshot::to_bytes(&held("ours", 5))).unwrap();
-        assert!(matches!(ours.newest_in(1..=999), Err(ArchiveError::Corrupt { .. })));
+        std::assert_matches!(ours.newest_in(1..=999), Err(ArchiveError::Corrupt { .. }));
     }
 
     /// Earlier releases did not flush the file, so a power cut may have left it empty.
@@ -237,7 +237,7 @@ mod tests {
         ours.put(&held("ours", 6)).unwrap();
         std::fs::write(folder.path().join("of/clusters/ours").join(snapshot::file_name(6)), "").unwrap();
         assert_eq!(ours.newest_in(5..=999).unwrap().unwrap().index, 5);
-        assert!(matches!(ours.newest_in(6..=999), Err(ArchiveError::Corrupt { .. })));
+        std::assert_matches!(ours.newest_in(6..=999), Err(ArchiveError::Corrupt { .. }));
         assert!(ours.newest_in(7..=999).unwrap().is_none());
     }
 

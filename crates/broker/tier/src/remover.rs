@@ -135,16 +135,16 @@ mod tests {
     #[test]
     fn the_config_overrides_a_clones_object_but_not_its_sign() {
         let listing = [object(OWN, (0, 0)), object(OWN, CLONES_CHANGE)];
-        assert!(matches!(
+        std::assert_matches!(
             remover(false, Signs::default()).check_no_clone_objects("", &listing),
             Err(TierError::Shared(_))
-        ));
+        );
         assert!(remover(true, Signs::default()).check_no_clone_objects("", &listing).is_ok());
 
         let mut signs = Signs::default();
         signs.change_ids.push(CLONES_CHANGE);
         let remover = remover(true, signs);
-        assert!(matches!(remover.filter_removable(vec![listing[0]]), Err(TierError::Twin(_))));
+        std::assert_matches!(remover.filter_removable(vec![listing[0]]), Err(TierError::Twin(_)));
         assert!(remover.filter_removable(vec![object(SIBLING, (0, 0))]).unwrap().is_empty());
     }
 }

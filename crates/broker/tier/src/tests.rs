@@ -262,7 +262,7 @@ fn an_object_from_a_term_of_another_history_stops_all_removals() {
         twin.attempt.change_id = (7, 7);
         rig.folder.write_list(twin, &List::default()).await.unwrap();
         let before = rig.names().await;
-        assert!(matches!(rig.sweep(false).await, Err(TierError::Shared(_))));
+        std::assert_matches!(rig.sweep(false).await, Err(TierError::Shared(_)));
         assert_eq!(rig.names().await, before);
     });
 }
@@ -276,7 +276,7 @@ fn a_sign_of_another_history_stops_removals_and_outlasts_our_own_signs() {
         store.put(foreign, Vec::new()).await.unwrap();
         Signs::read(&store, &rig.image).await.unwrap().renew(&store, &rig.image).await.unwrap();
         for deletes_inherited in [false, true] {
-            assert!(matches!(rig.sweep(deletes_inherited).await, Err(TierError::Twin(key)) if key == foreign));
+            std::assert_matches!(rig.sweep(deletes_inherited).await, Err(TierError::Twin(key)) if key == foreign);
         }
         assert_ne!(rig.names().await, rig.referenced().await);
         store.delete(foreign).await.unwrap();

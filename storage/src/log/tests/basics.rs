@@ -127,7 +127,7 @@ fn truncation_at_the_log_end_removes_an_epoch_without_records() {
     let mut older = batch(1, 300, 5, 2);
     assign(&mut older, 2, before);
     let refused = rig.log().append_as_follower(&older, 0);
-    assert!(matches!(refused, Err(FollowError::EpochFell { .. })), "{refused:?}");
+    std::assert_matches!(refused, Err(FollowError::EpochFell { .. }));
     assert!(rig.log().truncate_plan(2, CutTail::Uncommitted, 0).expect("all is flushed").is_none());
     assert_eq!(rig.log().epochs().latest(), Some(before));
     assert_eq!(rig.log().append_as_follower(&older, 0), Ok(3));
@@ -184,7 +184,7 @@ fn damage_below_the_high_watermark_is_corruption_and_above_it_a_torn_tail() {
     rig.log = None;
     rig.sim.flip_bit(&name, 5500, 3);
     let error = rig.try_open().expect_err("a batch is damaged");
-    assert!(matches!(error, OpenError::Corrupt { position: 5000, .. }), "{error}");
+    std::assert_matches!(error, OpenError::Corrupt { position: 5000, .. });
     rig.known.high_watermark = 5;
     rig.try_open().expect("a torn tail");
     assert_eq!(rig.log().offsets().log_end_offset, 5);

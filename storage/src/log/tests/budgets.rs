@@ -192,7 +192,7 @@ fn a_start_does_not_trust_a_damaged_length_of_the_last_saved_batch() {
         rig.stop_cleanly();
         rig.write(later_batches, 100);
         assert!(rig.sim.flip_bit(&rig.segment_path(0), 10, bit));
-        assert!(matches!(rig.restart(1), Err(OpenError::Corrupt { position: 0, .. })));
+        std::assert_matches!(rig.restart(1), Err(OpenError::Corrupt { position: 0, .. }));
     }
 }
 

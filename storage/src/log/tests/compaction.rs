@@ -123,7 +123,7 @@ impl Compacted {
         let (now_ms, sim) = (self.rig.now_ms, self.rig.sim.clone());
         while let Some(step) = self.rig.log().maintenance_plan(now_ms) {
             let applied = self.rig.log().apply_maintenance(run_some(&sim, step.execute(), events)?);
-            assert!(matches!(applied, Ok(()) | Err(MaintenanceError::Postponed { .. })), "{applied:?}");
+            std::assert_matches!(applied, Ok(()) | Err(MaintenanceError::Postponed { .. }));
         }
         Some(())
     }

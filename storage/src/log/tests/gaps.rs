@@ -65,7 +65,7 @@ fn a_log_with_gaps_is_read_and_recovered_as_any_other() {
     check_reads(&mut rig);
     let last_of_producer = BatchHeader { base_offset: 700, ..BatchHeader::parse(&rig.stored[2].bytes).expect("valid") };
     let known = rig.log().producers().check(&last_of_producer);
-    assert!(matches!(known, Ok(ProducerVerdict::Duplicate { base_offset: 700, .. })), "{known:?}");
+    std::assert_matches!(known, Ok(ProducerVerdict::Duplicate { base_offset: 700, .. }));
 }
 
 #[test]

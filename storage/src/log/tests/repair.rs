@@ -222,7 +222,7 @@ fn replicas_with_overlapping_damage_lose_only_what_none_of_them_has() {
     let accepted = &[0..50, 50..99];
     let donors = &mut [Other(None), Other(Some(&other))];
     let waiting = one.repair_some(20, Sources { donors, accepted }, &mut { u32::MAX });
-    assert!(matches!(waiting, Some(Err(RepairError::Missing { obstacle: Obstacle::NoAnswer(_), .. }))), "{waiting:?}");
+    std::assert_matches!(waiting, Some(Err(RepairError::Missing { obstacle: Obstacle::NoAnswer(_), .. })));
 
     assert_eq!(one.repair(20, &[&other], accepted), Ok(()));
     assert_eq!(other.repair(20, &[&one], &[]), Ok(()));
@@ -238,7 +238,7 @@ fn a_batch_of_another_leader_epoch_is_neither_taken_nor_given_up() {
     diverged.flush_all();
     rig.damage(30, 70);
     let waiting = rig.repair(20, &[&diverged], &[]);
-    assert!(matches!(waiting, Err(RepairError::Missing { obstacle: Obstacle::NoAnswer(_), .. })), "{waiting:?}");
+    std::assert_matches!(waiting, Err(RepairError::Missing { obstacle: Obstacle::NoAnswer(_), .. }));
 }
 
 #[test]

@@ -191,7 +191,7 @@ fn a_damaged_header_in_an_acknowledged_write_costs_no_other_batch() {
         if is_set_aside {
             sim_block_on(&rig.sim, detached::extent(&rig.disk, &rig.dir)).unwrap();
         } else {
-            assert!(matches!(rig.open(), Err(OpenError::Corrupt { .. })));
+            std::assert_matches!(rig.open(), Err(OpenError::Corrupt { .. }));
         }
         let left = rig.sim.file_bytes(&path.with_extension("").with_extension("")).unwrap();
         assert!(left.ends_with(&rig.stored.last().unwrap().bytes));

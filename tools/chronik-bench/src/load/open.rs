@@ -115,7 +115,7 @@ mod tests {
     fn due_records_that_were_not_sent_are_listed() {
         let mut open = Open::new(10.0, 0, 1, WINDOW, u64::MAX);
         for _ in 0..25 {
-            assert!(matches!(open.step(2 * SECOND + SECOND / 2, 1), Step::Send { .. }));
+            std::assert_matches!(open.step(2 * SECOND + SECOND / 2, 1), Step::Send { .. });
         }
         assert_eq!(open.step(3 * SECOND + LATE_NS_MAX, 1), Step::Done);
         let unsent: Vec<u64> = open.unsent().map(|(due_ns, _)| due_ns).collect();

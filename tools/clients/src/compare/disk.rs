@@ -26,7 +26,8 @@ impl SlowDisk {
     pub(super) fn mount() -> Result<Self> {
         unmount();
         workspace::empty_folder(path(""))?;
-        let mut compiler = command("cc", ["-O1", "-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3", PROGRAM, "-lfuse3"]);
+        let mut compiler = command("cc", ["-std=gnu23", "-O1", "-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3"]);
+        compiler.args([PROGRAM, "-lfuse3"]);
         quietly(compiler.arg(format!("-DSLOW_FLUSH_MS={FLUSH_MS}")).arg("-o").arg(path("program")))?;
         File::create(path("backing"))?.set_len(BYTES)?;
         quietly(command("mkfs.ext4", ["-q", "-E", "lazy_itable_init=0"]).arg(path("backing")))?;

@@ -36,7 +36,6 @@ pub enum Need {
 enum Probe {
     Program(&'static str),
     File(&'static str),
-    PythonModule(&'static str),
     /// For a package whose files have different paths on different processors.
     Package(&'static str),
 }
@@ -58,9 +57,6 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Clients, "krb5-admin-server", Probe::File("/usr/sbin/kadmin.local")),
     (Need::Clients, "krb5-user", Probe::Program("kinit")),
     (Need::Clients, "libsasl2-modules-gssapi-mit", Probe::Package("libsasl2-modules-gssapi-mit")),
-    (Need::Clients, "default-jre-headless", Probe::Program("java")),
-    (Need::Clients, "maven", Probe::Program("mvn")),
-    (Need::Clients, "python3-venv", Probe::PythonModule("ensurepip")),
     (Need::Clients, "e2fsprogs", Probe::File("/sbin/mkfs.ext4")),
     (Need::Clients, "rsyslog-kafka", Probe::Package("rsyslog-kafka")),
     (Need::Clients, "util-linux", Probe::Program("unshare")),
@@ -86,9 +82,6 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Profiles, "linux-perf", Probe::Program("perf")),
     (Need::Suites, "libzstd-dev", Probe::File("/usr/include/zstd.h")),
     (Need::Suites, "rapidjson-dev", Probe::File("/usr/include/rapidjson/rapidjson.h")),
-    (Need::Clients, "default-jdk-headless", Probe::Program("javac")),
-    (Need::Clients, "golang-go", Probe::Program("go")),
-    (Need::Clients, "npm", Probe::Program("npm")),
     (Need::PowerCut, "user-mode-linux", Probe::Program("linux.uml")),
     (Need::PowerCut, "dmsetup", Probe::File("/sbin/dmsetup")),
     (Need::Kernels, "qemu-system-x86", Probe::Program("qemu-system-x86_64")),
@@ -151,6 +144,5 @@ fn is_there(probe: Probe) -> bool {
             capture(&mut command("dpkg-query", ["--show", "--showformat=${db:Status-Status}", name]))
                 .is_ok_and(|status| status.starts_with("installed"))
         }
-        Probe::PythonModule(module) => quietly(&mut command("python3", ["-c", &format!("import {module}")])).is_ok(),
     }
 }

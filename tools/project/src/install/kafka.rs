@@ -21,7 +21,7 @@ const LOADS: [&str; 3] = [
     "tools/measure/src/rows/queues/Workers.java",
     "tests/clients/compare/Patterns.java",
 ];
-const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies";
+const COPY: &str = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 
 /// Kafka's tools log only warnings and errors, to standard error.
 const LOGGING: &str = "rootLogger.level=warn
@@ -127,7 +127,7 @@ pub fn compile(sources: impl IntoIterator<Item: AsRef<OsStr>>, classes: &Path) -
     super::ensure_packages(super::Need::Clients)?;
     install()?;
     // Two lints are off because they are about the manifests and annotations of the jars.
-    let mut compiler = command("javac", ["-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d"]);
+    let mut compiler = command("javac", ["--release=25", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d"]);
     quietly(compiler.arg(classes).arg("-cp").arg(jars().join("*")).args(sources))
 }
 

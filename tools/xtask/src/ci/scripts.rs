@@ -118,7 +118,7 @@ fn check_python(files: &[PathBuf]) -> Result<()> {
     let programs = workspace::target().join("clients/bin");
     let ruff = |rules: &str, files: &[&PathBuf]| {
         let mut ruff = command(programs.join("ruff"), ["check", "--quiet", "--no-cache", "--isolated"]);
-        run(ruff.args(["--select", rules, "--line-length", "120"]).args(files))
+        run(ruff.args(["--select", rules, "--line-length", "120", "--target-version", "py315"]).args(files))
     };
     let is_test = |file: &&PathBuf| file.starts_with("tests") && !file.starts_with(COMPARE_CLIENTS);
     let (tests, annotated): (Vec<_>, Vec<_>) = files.iter().partition(is_test);
@@ -157,7 +157,7 @@ fn check_javascript(files: &[PathBuf]) -> Result<()> {
 }
 
 fn check_c(files: &[PathBuf]) -> Result<()> {
-    let mut gcc = command("gcc", ["-fsyntax-only", "-Wall", "-Wextra", "-Werror"]);
+    let mut gcc = command("gcc", ["-std=gnu23", "-fsyntax-only", "-Wall", "-Wextra", "-Werror"]);
     // The tests' failing disk is a FUSE program, and FUSE's header needs these two flags.
     run(gcc.args(["-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3"]).args(files))
 }

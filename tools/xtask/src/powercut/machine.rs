@@ -102,7 +102,7 @@ impl Boot {
         let (source, library) = (self.home.join("xstate.c"), self.home.join("xstate.so"));
         if !library.exists() {
             fs::write(&source, include_str!("xstate.c"))?;
-            let mut compiler = command("cc", ["-O2", "-shared", "-fPIC", "-o"]);
+            let mut compiler = command("cc", ["-std=gnu23", "-O2", "-shared", "-fPIC", "-o"]);
             quietly(compiler.arg(&library).arg(&source).arg("-ldl"))?;
         }
         Ok(library)

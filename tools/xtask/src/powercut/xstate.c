@@ -15,7 +15,7 @@ enum { STATE_MAP = 512, STATES_KNOWN = (1 << 10) - 1 };
 
 long ptrace(enum __ptrace_request request, ...) {
   static long (*next)(enum __ptrace_request, ...);
-  static _Thread_local uint8_t whole[1 << 16] __attribute__((aligned(64)));
+  alignas(64) static thread_local uint8_t whole[1 << 16];
   va_list arguments;
   va_start(arguments, request);
   long pid = va_arg(arguments, long);

@@ -165,7 +165,7 @@ fn a_produced_batch_with_log_append_time_is_stored_with_create_time() {
 fn a_corrected_max_timestamp_keeps_to_the_limits() {
     let late = patched(three().compression(Compression::Gzip).build(), 35, &[0xff; 8]);
     let limits = ProducedLimits { timestamp_max: 5_069, ..LIMITS };
-    assert!(matches!(validate_produced(&late, &limits), Err(ProducedError::Timestamp { timestamp: 5_070, .. })));
+    std::assert_matches!(validate_produced(&late, &limits), Err(ProducedError::Timestamp { timestamp: 5_070, .. }));
 }
 
 /// The header of [`three`], followed by these bytes.
@@ -229,7 +229,7 @@ fn a_trusted_batch_is_read_only_for_its_keys_or_its_max_timestamp() {
     assert!(must_be_read(&patched(batch.clone(), 35, &[0xff; 8]), LIMITS));
     assert_eq!(Produced::new(&batch, &LIMITS).unwrap().trusted(), validate_produced(&batch, &LIMITS));
     let early = ProducedLimits { timestamp_max: 5_069, ..LIMITS };
-    assert!(matches!(Produced::new(&batch, &early).unwrap().trusted(), Err(ProducedError::Timestamp { .. })));
+    std::assert_matches!(Produced::new(&batch, &early).unwrap().trusted(), Err(ProducedError::Timestamp { .. }));
 }
 
 /// Older releases stored such headers: the maximum is then taken to be the first record's timestamp.
@@ -254,13 +254,16 @@ fn invalid_produced_batches_are_refused_with_the_matching_error() {
     assert_eq!(refusal(&patched(good.clone(), 22, &[5])), ProducedError::Batch(BatchError::Codec(5)));
     assert_eq!(refusal(&patched(good.clone(), 8, &[0xff; 4])), ProducedError::Batch(BatchError::Length(-1)));
     assert_eq!(refusal(&patched(good.clone(), 8, &[0, 0, 0, 48])), ProducedError::Batch(BatchError::Length(48)));
-    assert!(matches!(refusal(&patched(good.clone(), 57, &[0; 4])), ProducedError::Gaps { record_count: 0, .. }));
-    assert!(matches!(refusal(&patched(good.clone(), 57, &[0, 0, 0, 2])), ProducedError::Gaps { record_count: 2, .. }));
+    std::assert_matches!(refusal(&patched(good.clone(), 57, &[0; 4])), ProducedError::Gaps { record_count: 0, .. });
+    std::assert_matches!(
+        refusal(&patched(good.clone(), 57, &[0, 0, 0, 2])),
+        ProducedError::Gaps { record_count: 2, .. }
+    );
     let more = patched(good.clone(), 57, &[0, 0, 0, 4]);
-    assert!(matches!(refusal(&more), ProducedError::Batch(BatchError::Count { record_count: 4, .. })));
+    std::assert_matches!(refusal(&more), ProducedError::Batch(BatchError::Count { record_count: 4, .. }));
     let extremes = [0x7f, 0xff, 0xff, 0xff];
     let most = patched(patched(good.clone(), 57, &extremes), 23, &extremes);
-    assert!(matches!(refusal(&most), ProducedError::Gaps { record_count: i32::MAX, last_offset_delta: i32::MAX }));
+    std::assert_matches!(refusal(&most), ProducedError::Gaps { record_count: i32::MAX, last_offset_delta: i32::MAX });
     assert_eq!(refusal(&patched(good.clone(), 22, &[0x20])), ProducedError::Control);
     let with_id = |batch: &[u8]| Produced::new(batch, &ProducedLimits { is_transactional: true, ..LIMITS }).err();
     let transactional = BatchBuilder::new(5_000).attributes(0x10).with(NewRecord::value(b"v"));
@@ -278,14 +281,14 @@ fn invalid_produced_batches_are_refused_with_the_matching_error() {
     assert_eq!(refusal(&three().producer(ProducerId(7), -1, 0).build()), ProducedError::Producer(7));
     let mut flipped = good.clone();
     flipped[70] ^= 1;
-    assert!(matches!(refusal(&flipped), ProducedError::Batch(BatchError::Crc { .. })));
+    std::assert_matches!(refusal(&flipped), ProducedError::Batch(BatchError::Crc { .. }));
     let small = ProducedLimits { batch_bytes_max: good.len() - 1, ..LIMITS };
     let too_large = ProducedError::TooLarge { bytes: good.len(), max: good.len() - 1 };
     assert_eq!(validate_produced(&good, &small), Err(too_large));
     let exact = ProducedLimits { batch_bytes_max: good.len(), timestamp_min: 5_000, timestamp_max: 5_070, ..LIMITS };
     assert!(validate_produced(&good, &exact).is_ok());
     for limits in [ProducedLimits { timestamp_min: 5_001, ..exact }, ProducedLimits { timestamp_max: 5_069, ..exact }] {
-        assert!(matches!(validate_produced(&good, &limits), Err(ProducedError::Timestamp { .. })));
+        std::assert_matches!(validate_produced(&good, &limits), Err(ProducedError::Timestamp { .. }));
     }
 }
 
@@ -376,7 +379,7 @@ fn the_topics_limits_also_apply_to_a_recompressed_batch() {
         recompress(batch, &validate_produced(batch, limits).unwrap(), codec.into(), limits)
     };
     let limits = ProducedLimits { batch_bytes_max: plain.len() - 1, ..LIMITS };
-    assert!(matches!(anew(&small, Compression::None, &limits), Err(ProducedError::TooLargeDecompressed { .. })));
+    std::assert_matches!(anew(&small, Compression::None, &limits), Err(ProducedError::TooLargeDecompressed { .. }));
     assert!(anew(&small, Compression::None, &ProducedLimits { batch_bytes_max: plain.len(), ..LIMITS }).is_ok());
     assert!(anew(&small, Compression::Lz4, &limits).is_ok());
     let random = BatchBuilder::new(5_000).with(NewRecord::value(&random_bytes(9_000))).build();

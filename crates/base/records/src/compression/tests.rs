@@ -51,13 +51,16 @@ fn snappy_in_xerials_framing_is_read() {
         framed.extend(block);
     }
     assert_eq!(decompress(Compression::Snappy, &framed, text.len()).unwrap(), text);
-    assert!(matches!(decompress(Compression::Snappy, &framed, text.len() - 1), Err(DecompressError::TooLarge { .. })));
-    assert!(matches!(decompress(Compression::Snappy, &framed[..9], 99), Err(DecompressError::Corrupt { .. })));
+    std::assert_matches!(
+        decompress(Compression::Snappy, &framed, text.len() - 1),
+        Err(DecompressError::TooLarge { .. })
+    );
+    std::assert_matches!(decompress(Compression::Snappy, &framed[..9], 99), Err(DecompressError::Corrupt { .. }));
     for cut in 17..framed.len().min(1_000) {
-        assert!(matches!(
+        std::assert_matches!(
             decompress(Compression::Snappy, &framed[..cut], text.len()),
             Err(DecompressError::Corrupt { .. })
-        ));
+        );
     }
 }
 

@@ -275,7 +275,7 @@ fn a_flushed_record_overwritten_with_zeros_is_reported_as_corruption() {
         bytes[at * sector..][..sector].fill(0);
         disk.set_file_bytes(&path, &bytes);
         let error = reopen(&disk).expect_err("corruption");
-        assert!(matches!(&error, OpenError::Corrupt { path: found, .. } if *found == path), "{error}");
+        std::assert_matches!(&error, OpenError::Corrupt { path: found, .. } if *found == path);
     }
 }
 
@@ -343,7 +343,7 @@ fn a_log_of_another_node_directory_or_cluster_is_refused() {
     ] {
         let on = Disk::Sim(disk.clone());
         let refused = sim_block_on(&disk, open(&on, dir(), &stranger, Some(&[voter()]))).err().expect("refused");
-        assert!(matches!(refused, OpenError::Foreign { .. }), "{refused}");
+        std::assert_matches!(refused, OpenError::Foreign { .. });
     }
 }
 
@@ -352,7 +352,7 @@ fn an_empty_directory_is_bootstrapped_only_when_told_to() {
     let disk = sim(7);
     let on = Disk::Sim(disk.clone());
     let refused = sim_block_on(&disk, open(&on, dir(), &identity(), None)).err().expect("refused");
-    assert!(matches!(refused, OpenError::Empty { .. }), "{refused}");
+    std::assert_matches!(refused, OpenError::Empty { .. });
     let stranger = Member { node_id: BrokerId(4), ..voter() };
     assert!(sim_block_on(&disk, open(&on, dir(), &identity(), Some(&[stranger]))).is_err());
     assert_eq!(reopen(&disk).unwrap(), []);
@@ -390,7 +390,7 @@ fn an_installed_snapshot_replaces_the_log_unless_the_disk_is_full() {
     assert_eq!(sim_block_on(&disk, open::last_index(&on, dir())).unwrap(), 3);
     disk.set_capacity_bytes(Some(1));
     let full = sim_block_on(&disk, open::install(&on, dir(), &identity(), &held_at(50, 4))).unwrap_err();
-    assert!(matches!(full, OpenError::Disk(error) if error.reason == DiskErrorReason::NoSpace));
+    std::assert_matches!(full, OpenError::Disk(error) if error.reason == DiskErrorReason::NoSpace);
     assert_eq!(reopen(&disk).unwrap().len(), 2);
     disk.set_capacity_bytes(None);
     sim_block_on(&disk, open::install(&on, dir(), &identity(), &held_at(50, 4))).unwrap();

@@ -38,7 +38,7 @@ fn a_listener_inherits_what_it_does_not_set() {
     assert_eq!(config.process.admin_bind.port(), 13093);
     let (one, other) = (inner.tls.as_ref().unwrap(), outside.tls.as_ref().unwrap());
     assert_eq!(one.files(), ["/etc/c/broker.p12", "/ca.pem"].map(std::path::Path::new));
-    assert!(matches!(one.client_auth, ClientAuth::Required(_)));
+    std::assert_matches!(one.client_auth, ClientAuth::Required(_));
     assert_eq!((other.files().len(), &other.client_auth), (0, &ClientAuth::None));
     assert_eq!(outside.sasl.as_ref().unwrap().mechanisms, [Mechanism::Plain]);
     assert_eq!(config.security.super_users, ["User:CN=a,O=b", "User:c"]);

@@ -24,9 +24,9 @@ async fn keeps_the_contract(store: &Store) {
     assert_eq!(store.list_page("t/1", "a.", None).await.unwrap().names, ["a.b"]);
     assert_eq!(store.get("t/10/c", 10).await.unwrap(), "0123456789");
     assert_eq!(store.get_pieces("t/10/c", vec![3, 7, 7, 9]).await.unwrap(), ["3456", "", "78"]);
-    assert!(matches!(store.get("t/10/c", 9).await, Err(StoreError::TooLarge { .. })));
+    std::assert_matches!(store.get("t/10/c", 9).await, Err(StoreError::TooLarge { .. }));
     for positions in [vec![3, 5, 11], vec![20, 30]] {
-        assert!(matches!(store.get_pieces("t/10/c", positions).await, Err(StoreError::TooShort(_))));
+        std::assert_matches!(store.get_pieces("t/10/c", positions).await, Err(StoreError::TooShort(_)));
     }
     for key in ["none", "t/10/c/none"] {
         assert!(store.get(key, 10).await.unwrap_err().is_not_found());

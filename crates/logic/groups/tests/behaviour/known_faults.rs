@@ -210,7 +210,7 @@ fn offset_retention_starts_at_the_commit_if_the_group_record_has_no_timestamp() 
     broker.call(|groups, now, effects| groups.on_loaded(now, effects));
     broker.advance_to(3_600_000);
     let response = broker.ask(|groups, _, ticket, effects| groups.describe_group(ticket, "g", effects));
-    assert!(matches!(response, Response::DescribeGroup(Ok(_))));
+    std::assert_matches!(response, Response::DescribeGroup(Ok(_)));
 }
 
 #[test]

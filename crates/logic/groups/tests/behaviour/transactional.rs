@@ -96,7 +96,7 @@ fn an_open_transaction_keeps_offsets_from_expiring_and_brings_back_none_of_a_del
     groups.replay_marker(2, &marker(1, Commit));
     assert_eq!(fetch(&groups), (-1, false));
     groups.on_timer(in_years(3), &mut effects);
-    assert!(matches!(effects.pop(), Some(Effect::Write { records, .. }) if records[0].value.is_none()));
+    std::assert_matches!(effects.pop(), Some(Effect::Write { records, .. }) if records[0].value.is_none());
 }
 
 #[test]
@@ -164,6 +164,6 @@ fn a_group_with_only_pending_offsets_exists_and_they_can_be_deleted() {
     assert_eq!(groups.statuses(None, 10).len(), 1);
     let request = DeleteOffsets { group_id: "g", topics: vec![TopicPartitions { topic: "t", partitions: vec![0] }] };
     groups.delete_offsets(Ticket(1), &request, &mut effects);
-    assert!(matches!(effects.pop(), Some(Effect::Write { records, .. }) if records[0].value.is_none()));
+    std::assert_matches!(effects.pop(), Some(Effect::Write { records, .. }) if records[0].value.is_none());
     assert_eq!(load(&[Pending(1, 5), End(1, Abort)]).memory(), load(&[]).memory());
 }

@@ -170,8 +170,8 @@ fn a_command_above_the_bound_is_neither_written_nor_read() {
     let owner = Some(ConfigOwner::AllBrokers(true));
     let set = SetConfigs { changes: vec![ConfigChange { owner, configs: vec![config] }] };
     let change = Change::new(Action::SetConfigs(set));
-    assert!(matches!(change.to_bytes(), Err(ChangeError::TooLarge(_))));
-    assert!(matches!(Change::from_bytes(&change.encode_to_vec()), Err(ChangeError::TooLarge(_))));
+    std::assert_matches!(change.to_bytes(), Err(ChangeError::TooLarge(_)));
+    std::assert_matches!(Change::from_bytes(&change.encode_to_vec()), Err(ChangeError::TooLarge(_)));
 }
 
 #[test]

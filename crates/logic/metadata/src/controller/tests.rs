@@ -400,7 +400,7 @@ fn fencing_moves_leaderships_first_if_one_command_cannot_hold_them() {
     }
     let changes = fence_brokers(&image, &[BrokerId(2)], &rules());
     assert!(changes.len() > 1 && changes.iter().all(|change| change.to_bytes().is_ok()));
-    assert!(matches!(changes.last().unwrap().action, Some(Action::FenceBrokers(_))));
+    std::assert_matches!(changes.last().unwrap().action, Some(Action::FenceBrokers(_)));
     let fenced = after(&image, changes);
     assert_eq!(fenced.leader_counts().values().sum::<usize>(), 120_000);
     assert!(!fenced.lives(BrokerId(2)) && recompute_leaders(&fenced, &rules()).is_empty());

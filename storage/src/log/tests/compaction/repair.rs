@@ -94,11 +94,11 @@ fn if_each_replica_needs_what_the_other_lacks_the_operator_decides() {
     let (mut ahead, mut behind) = ahead_and_behind();
     let (of_ahead, of_behind) = (ahead.damage(50), behind.damage(TOMBSTONE));
     for outcome in [ahead.rig.repair(of_ahead, &[&behind.rig], &[]), behind.rig.repair(of_behind, &[&ahead.rig], &[])] {
-        assert!(matches!(outcome, Err(RepairError::Missing { obstacle: Obstacle::Compacted, .. })), "{outcome:?}");
+        std::assert_matches!(outcome, Err(RepairError::Missing { obstacle: Obstacle::Compacted, .. }));
     }
     let sources = Sources { donors: &mut [Other(Some(&behind.rig)), Other(None)], accepted: &[50..51, 60..61] };
     let waiting = ahead.rig.repair_some(of_ahead, sources, &mut { u32::MAX });
-    assert!(matches!(waiting, Some(Err(RepairError::Missing { obstacle: Obstacle::NoAnswer(_), .. }))), "{waiting:?}");
+    std::assert_matches!(waiting, Some(Err(RepairError::Missing { obstacle: Obstacle::NoAnswer(_), .. })));
     assert_eq!(ahead.rig.repair(of_ahead, &[&behind.rig], &[50..51, 60..61]), Ok(()));
     // It has taken records that were never compacted, and can help only once it has compacted them.
     ahead.check_deleted();

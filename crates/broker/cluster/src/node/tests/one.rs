@@ -301,7 +301,7 @@ fn an_answer_waits_for_every_subscriber() {
     });
     assert!(first.1.delta.brokers.contains(&BrokerId(0)), "what was not taken came joined");
     world.runtime.run_ready();
-    assert!(matches!(registered.borrow().as_ref(), Some(Ok(Reply::RegisterBroker(Ok(_))))));
+    std::assert_matches!(registered.borrow().as_ref(), Some(Ok(Reply::RegisterBroker(Ok(_)))));
     drop((seen, first.0));
     world.create(&node, names("t", 0..1));
 }
@@ -351,7 +351,7 @@ fn a_failed_flush_ends_the_node_and_acknowledges_nothing() {
         assert_eq!(refused, Err(SubmitError::Stopping), "{on:?}");
         let failing = node.clone();
         let failure = world.run(async move { failing.failed().await });
-        assert!(matches!(&failure, NodeFailure::Disk(error) if error.path.ends_with("raft.log")), "{failure}");
+        std::assert_matches!(&failure, NodeFailure::Disk(error) if error.path.ends_with("raft.log"));
         assert_eq!(world.submit(&node, create(["more".to_owned()])), Err(SubmitError::Stopping));
         world.disk.heal();
         world.end(true, 1);
@@ -461,7 +461,7 @@ fn a_request_too_large_for_a_command_is_refused_and_others_succeed() {
     let configs = (0..50).map(|n| (format!("c{n}"), Some("v".repeat(100_000)))).collect();
     let topic = NewTopic { name: "t".into(), partitions: -1, replication_factor: -1, configs, ..NewTopic::default() };
     let refused = world.submit(&node, CreateTopics { topics: vec![topic], validate_only: false }.into());
-    assert!(matches!(refused, Err(SubmitError::TooLarge(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(SubmitError::TooLarge(_)));
     world.create(&node, names("t", 0..1));
 }
 

@@ -43,7 +43,10 @@ pub enum Unanswered {
 
 impl Questions {
     /// Returns the request if it is for the metadata node, or cannot be answered yet.
-    #[expect(clippy::result_large_err, reason = "most requests are handed back, and a box would cost each an allocation")]
+    #[expect(
+        clippy::result_large_err,
+        reason = "most requests are handed back, and a box would cost each an allocation"
+    )]
     pub(super) async fn answer(&self, request: Request) -> Result<Reply, Request> {
         Ok(match (request, self.readable.get(), self.describe.get(), self.replicas.get()) {
             (Request::ListReadable(it), Some(lookup), ..) => Reply::ListReadable(lookup(it.partitions).await),

@@ -161,7 +161,7 @@ fn members_expire_but_progress_does_not() {
     assert_eq!(members(&mut broker, 44_999), 2);
     broker.share("a", member_epoch);
     assert_eq!(members(&mut broker, 45_000), 1);
-    assert!(matches!(broker.done.last(), Some(Done::Reported(it)) if it.member_ids == ["b".into()]));
+    std::assert_matches!(broker.done.last(), Some(Done::Reported(it)) if it.member_ids == ["b".into()]);
     broker.fail_over();
     broker.refusals.push_back(WriteError::NotEnoughReplicas);
     assert_eq!([105_000, 110_000, 30 * 86_400_000].map(|at_ms| members(&mut broker, at_ms)), [1, 0, 0]);

@@ -228,7 +228,7 @@ fn a_removal_waits_for_the_other_replica_of_a_hidden_topic() {
     let mut short = Cluster(cluster.0.clone());
     short.decide(|image| Decision { outcome: (), changes: fence_brokers(image, &[BrokerId(2)], &rules()) });
     let refusal = short.decide(|image| removal_of(image, 1));
-    assert!(matches!(refusal, Err(MembersError::Later(text)) if text.contains("deleted topic 't'")));
+    std::assert_matches!(refusal, Err(MembersError::Later(text)) if text.contains("deleted topic 't'"));
     assert_eq!(short.hidden(), [id(1)]);
 
     assert_eq!(cluster.decide(|image| removal_of(image, 1)), Ok(()));

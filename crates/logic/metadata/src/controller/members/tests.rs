@@ -166,8 +166,8 @@ fn a_new_disk_gets_a_new_raft_id_and_the_earlier_brokers_vote() {
     let earlier = cluster.image.voter(BrokerId(3)).unwrap().raft_id;
     assert!(matches!(cluster.ask_to_join(with_new_disk(3), Claim::Good), Err(MembersError::Later(_))), "it runs");
     cluster.fence(3);
-    assert!(matches!(cluster.ask_to_join(with_new_disk(3), Claim::None), Err(MembersError::Refused(_))));
-    assert!(matches!(cluster.ask_to_join(with_new_disk(3), Claim::Unproven), Err(MembersError::Later(_))));
+    std::assert_matches!(cluster.ask_to_join(with_new_disk(3), Claim::None), Err(MembersError::Refused(_)));
+    std::assert_matches!(cluster.ask_to_join(with_new_disk(3), Claim::Unproven), Err(MembersError::Later(_)));
     assert_eq!(cluster.voters(), [1, 2, 3].into());
     assert_ne!(cluster.start(with_new_disk(3)), earlier);
     assert_eq!(cluster.voters(), [1, 2, 3].into());
@@ -184,7 +184,7 @@ fn a_voter_that_has_lost_only_its_metadata_gets_one_new_raft_id() {
         cluster.take(join(image, &quorum, (&applicant, Claim::Good), image.version() + 1, &rules())).ok()
     };
     let raft_ids: Vec<u64> = (0..4).filter_map(|_| ask()).collect();
-    assert!(matches!(raft_ids[..], [first, again] if first == again && Member::admitted_at(first).is_some()));
+    std::assert_matches!(raft_ids[..], [first, again] if first == again && Member::admitted_at(first).is_some());
 }
 
 #[test]
@@ -192,12 +192,12 @@ fn the_voters_do_not_change_if_the_new_ones_lack_a_majority() {
     let mut cluster = Cluster::of(3);
     cluster.start(registration(4));
     cluster.silent = vec![3];
-    assert!(matches!(cluster.set_vote(2, false), Err(MembersError::Later(_))));
+    std::assert_matches!(cluster.set_vote(2, false), Err(MembersError::Later(_)));
     cluster.silent = vec![4];
-    assert!(matches!(cluster.set_vote(4, true), Err(MembersError::Later(_))));
+    std::assert_matches!(cluster.set_vote(4, true), Err(MembersError::Later(_)));
     assert_eq!(cluster.set_vote(1, false), Err(MembersError::IsController(BrokerId(1))));
     assert_eq!(cluster.voters(), [1, 2, 3].into());
-    assert!(matches!(Cluster::of(1).set_vote(1, false), Err(MembersError::Refused(_))));
+    std::assert_matches!(Cluster::of(1).set_vote(1, false), Err(MembersError::Refused(_)));
 }
 
 #[test]
@@ -285,7 +285,7 @@ fn the_votes_spread_over_the_racks_of_their_site_once_it_has_three_and_all_voter
         assert_eq!(cluster.state(), (vec![1, 2, 3], vec![]));
         cluster.silent = vec![2];
         cluster.start_in(6, c);
-        assert!(matches!(&cluster.state().1[..], [VoterGap::Crowded(it)] if it.is_automatic && it.votes == 3));
+        std::assert_matches!(&cluster.state().1[..], [VoterGap::Crowded(it)] if it.is_automatic && it.votes == 3);
         cluster.silent.clear();
         cluster.promote();
         assert_eq!((cluster.state(), cluster.image.voter_goal()), ((vec![1, 4, 6], vec![]), None));
@@ -322,7 +322,7 @@ fn votes_in_one_site_are_crowded_only_if_three_sites_have_synchronous_replicas()
     assert_eq!(cluster.state(), (vec![1, 2, 3], vec![]));
     cluster.configure(PLACEMENT, "a:1,b:1,c:1");
     cluster.promote();
-    assert!(matches!(&cluster.state().1[..], [VoterGap::Crowded(it)] if it.domain.0 == "site" && !it.is_automatic));
+    std::assert_matches!(&cluster.state().1[..], [VoterGap::Crowded(it)] if it.domain.0 == "site" && !it.is_automatic);
 }
 
 #[test]

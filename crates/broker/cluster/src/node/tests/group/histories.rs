@@ -256,7 +256,7 @@ fn a_recovery_does_not_overrule_a_majority_that_runs() {
     for member in [0, 1] {
         assert_eq!((group.image(member).history().id, group.failure(member), group.kept(member)), (0, None, vec![]));
     }
-    assert!(matches!(group.controller(), Some(0 | 1)));
+    std::assert_matches!(group.controller(), Some(0 | 1));
 }
 
 #[test]
