@@ -148,8 +148,10 @@ public final class Patterns {
         }
     }
 
-    /** One job in a hundred succeeds only at its last delivery. */
-    /** One member, because the client itself fails the acknowledgements of a partition that another member takes. */
+    /**
+     * One job in a hundred succeeds only at its last delivery. The group has one member, because the client itself fails
+     * the acknowledgements of a partition that another member takes.
+     */
     private void workWithFailures() {
         var settings = settings(Map.of("group.id", group, "share.acknowledgement.mode", "explicit"));
         try (var consumer = new KafkaShareConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
