@@ -41,6 +41,27 @@ fn the_memory_of_an_empty_broker_is_linear_in_its_shards() {
 }
 
 #[test]
+#[ignore = "needs huge pages"]
+fn new_records_lie_on_huge_pages_and_the_heap_asks_for_none() {
+    let broker = Broker::start_with(Options::default().shards(1));
+    create_topic(&broker.bootstrap(), "t", 1, &[]);
+    let read = |file| std::fs::read_to_string(format!("/proc/{}/{file}", broker.pid().unwrap())).unwrap();
+    let kib = |text: &str, name| -> Vec<usize> {
+        text.lines().filter_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB")?.parse().ok()).collect()
+    };
+    let (records, mut wire) = (batch(&[&vec![7; 200_000]]), broker.connect());
+    eventually(LIMIT, "the pool has a huge page", || {
+        assert_eq!(wire.produce_to_all("t", 1, &records), Some(1));
+        (kib(&read("smaps_rollup"), "AnonHugePages:")[0] > 0).then_some(())
+    });
+    let mappings = read("smaps");
+    let flags = mappings.lines().filter(|line| line.starts_with("VmFlags:"));
+    let asking = kib(&mappings, "Size:").into_iter().zip(flags).filter(|(_, flags)| flags.contains(" hg"));
+    let asking_kib: usize = asking.map(|(size, _)| size).sum();
+    assert!(asking_kib <= 64 << 10, "{asking_kib} KiB ask for huge pages, which is more than the largest pool");
+}
+
+#[test]
 fn the_request_memory_limit_follows_queued_max_request_bytes() {
     const SMALL_REQUESTS: f64 = (2 * 32 * MIB) as f64;
     let broker = Broker::start_with(Options::with(&["queued.max.request.bytes=20000000"]).shards(2));

@@ -3,19 +3,13 @@
 //! *Why*: mimalloc does that a second after the memory was freed, but only when a thread then frees more. So a broker
 //! that has become quiet would keep its peak. *Why* on the admin thread: the system calls would stall a shard.
 
-// Links the library that defines `mi_collect`.
-use mimalloc as _;
-
-unsafe extern "C" {
-    safe fn mi_collect(force: bool);
-}
-
 /// Returns the pages that any thread has freed, and that none has used again for a second.
 pub(super) fn return_freed_memory() {
-    mi_collect(false);
+    mimalloc::collect(false);
 }
 
 #[cfg(test)]
+#[expect(unsafe_code, reason = "asks the kernel about a freed block")]
 mod tests {
     use std::alloc::{GlobalAlloc, Layout};
     use std::time::{Duration, Instant};

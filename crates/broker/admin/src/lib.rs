@@ -8,7 +8,6 @@
 //! loopback.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
-#![expect(unsafe_code, reason = "declares a C function of mimalloc")]
 
 mod allocator;
 mod bounded;

@@ -26,13 +26,14 @@ pub(crate) enum Need {
     Cgroups,
     Ipv6,
     LockedMemory,
+    HugePages,
     IoUring,
     SeaweedFs,
     /// The clients and other programs that the step `tools` installs.
     Tools,
 }
 
-const NAMES: [(&str, Need); 10] = [
+const NAMES: [(&str, Need); 11] = [
     ("mounts", Need::Mounts),
     ("FUSE", Need::Fuse),
     ("network namespaces", Need::NetworkNamespaces),
@@ -40,6 +41,7 @@ const NAMES: [(&str, Need); 10] = [
     ("cgroups", Need::Cgroups),
     ("IPv6", Need::Ipv6),
     ("8 MiB of locked memory", Need::LockedMemory),
+    ("huge pages", Need::HugePages),
     ("io_uring", Need::IoUring),
     ("SeaweedFS", Need::SeaweedFs),
     ("cargo xtask tools", Need::Tools),
@@ -71,6 +73,7 @@ impl Need {
                 .or_else(|_| probe_cgroup("/sys/fs/cgroup", "memory.max")),
             Need::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).map(drop).context("listening on ::1"),
             Need::LockedMemory => probe_locked_memory(),
+            Need::HugePages => probe_huge_pages(),
             Need::IoUring => project::io_uring::probe(),
             Need::SeaweedFs => seaweedfs::path_with_weed().map(drop),
             // A missing program fails the test.
@@ -132,6 +135,12 @@ fn probe_locked_memory() -> Result<()> {
     // SAFETY: the call only writes into the struct.
     ensure!(unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &raw mut limit) } == 0, "getrlimit failed");
     ensure!(limit.rlim_max >= 8 << 20, "the limit is {} bytes", limit.rlim_max);
+    Ok(())
+}
+
+fn probe_huge_pages() -> Result<()> {
+    const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
+    ensure!(!fs::read_to_string(SETTING).context(SETTING)?.contains("[never]"), "{SETTING} says never");
     Ok(())
 }
 
