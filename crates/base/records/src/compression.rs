@@ -60,7 +60,9 @@ pub fn compress(codec: impl Into<Codec>, bytes: &[u8]) -> Vec<u8> {
         Compression::Snappy => snap::raw::Encoder::new().compress_vec(bytes).map_err(io::Error::other),
         Compression::Lz4 => {
             let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::new());
-            encoder.write_all(bytes).and_then(|()| encoder.finish().map_err(io::Error::other))
+            // Without the flush, a short frame would have 8 more bytes, for the size of its content.
+            let flushed = encoder.write_all(bytes).and_then(|()| encoder.flush());
+            flushed.and_then(|()| encoder.finish().map_err(io::Error::other))
         }
         Compression::Zstd => zstd::bulk::compress(bytes, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)),
     };

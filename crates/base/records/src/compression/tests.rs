@@ -27,6 +27,13 @@ fn decompression_returns_the_original_up_to_the_size_limit() {
 }
 
 #[test]
+fn an_lz4_frame_has_no_optional_fields() {
+    for original in [b"x".to_vec(), text()] {
+        assert_eq!(compress(Compression::Lz4, &original)[4], 0x60, "the flags: version 1, and independent blocks");
+    }
+}
+
+#[test]
 fn a_small_batch_that_claims_to_be_huge_is_refused_at_the_limit() {
     let zeros = vec![0; 64 << 20];
     for codec in &CODECS[1..] {

@@ -128,6 +128,11 @@ pub(super) fn build_http_client(builder: ClientBuilder, options: &ClientOptions)
         .https_only(!is_true(value(Key::AllowHttp)))
         .tls_danger_accept_invalid_certs(is_true(value(Key::AllowInvalidCertificates)));
     if let Some(url) = value(Key::ProxyUrl) {
+        // The library's message names no variable. Ours does not repeat the URL, which may hold a password.
+        if url.to_lowercase().split_once("://").is_some_and(|(scheme, _)| !["http", "https"].contains(&scheme)) {
+            let source = "AWS_PROXY_URL is no HTTP proxy; write http://host:port or https://host:port".into();
+            return Err(object_store::Error::Generic { store: "S3", source });
+        }
         let excluded = value(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
         builder = builder.proxy(Proxy::all(url).map_err(failed)?.no_proxy(excluded));
         if let Some(authority) = value(Key::ProxyCaCertificate) {
