@@ -23,14 +23,15 @@ fn a_cluster_that_grows_into_three_racks_survives_the_loss_of_the_first() {
     let page = Manual::open(&cluster.bootstrap());
     assert_eq!(cluster.create_topic_with(1, "orders", 4, 3), 0);
     assert!(!await_health(&page, 0, "is healthy").contains("the loss of"));
+    // The producer gets all five addresses: unless a leader moves, it never asks which brokers have joined.
+    cluster.add(4, 1, &in_rack("b"));
+    cluster.add(5, 1, &in_rack("c"));
     let pump = Pump::start(&cluster.bootstrap(), "orders", 4, 1);
     pump.set_pause(std::time::Duration::from_millis(10));
 
     assert!(page.shell("chronik -b $BROKERS balance mode advise").status.success());
-    cluster.add(4, 1, &in_rack("b"));
     cluster.launch(&[4]);
     await_health(&page, 0, "the loss of rack east/a would stop the metadata, writes to 4 partitions, reads of 4");
-    cluster.add(5, 1, &in_rack("c"));
     cluster.launch(&[5]);
     await_health(&page, 3, "The loss of rack “east/a” would stop 4 partitions");
 
