@@ -21,18 +21,21 @@ const COMMON_OBJECTS: [&str; 8] = [
     "sockem_ctrl.o",
 ];
 
+const UNOPTIMISED: &str = "CPPFLAGS=-O0 -w";
+
 /// test.c declares every test. Making the declarations weak lets the program link when only some tests are compiled.
 const DECLARATION: &str = "extern int main_##NAME";
 const WEAK_DECLARATION: &str = "extern __attribute__((weak)) int main_##NAME";
 
 /// Builds the test program in `home`, with only the tests that have these `numbers`. `library` is a folder in which
-/// librdkafka has been compiled.
+/// the C library has been compiled, but not its wrapper for C++.
 pub(super) fn build(library: &Path, home: &Path, numbers: &[&str]) -> Result<()> {
-    for shared in ["src", "src-cpp", "mklove", "Makefile.config"] {
+    for shared in ["src", "config.h", "mklove", "Makefile.config"] {
         symlink(library.join(shared), home.join(shared))?;
     }
+    quietly(command("cp", ["-r"]).arg(library.join("src-cpp")).arg(library.join("tests")).arg(home))?;
+    make(&home.join("src-cpp"), &["librdkafka++.a", UNOPTIMISED])?;
     let tests = home.join("tests");
-    quietly(command("cp", ["-r"]).arg(library.join("tests")).arg(&tests))?;
     let program = fs::read_to_string(tests.join("test.c"))?;
     ensure!(program.contains(DECLARATION), "librdkafka declares its tests in another way");
     fs::write(tests.join("test.c"), program.replace(DECLARATION, WEAK_DECLARATION))?;
@@ -46,5 +49,5 @@ pub(super) fn build(library: &Path, home: &Path, numbers: &[&str]) -> Result<()>
         }
     }
     let objects = format!("OBJS={}", objects.join(" "));
-    make(&tests, &["-o", "interceptor_test", "test-runner", "CPPFLAGS=-O0 -w", &objects])
+    make(&tests, &["-o", "interceptor_test", "test-runner", UNOPTIMISED, &objects])
 }

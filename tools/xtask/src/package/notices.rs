@@ -148,7 +148,7 @@ fn has_license_text(package: &Package, all: &[Package]) -> Result<bool> {
     }
     let is_related = |other: &&Package| other.repository.is_some() && other.repository == package.repository;
     for other in all.iter().filter(is_related).chain([package]) {
-        if notice_files(other.folder())?.iter().any(|file| file.parent() == Some(other.folder())) {
+        if notice_files(other.folder())?.iter().any(|file| other.is_own_license(file)) {
             return Ok(true);
         }
     }
@@ -158,6 +158,13 @@ fn has_license_text(package: &Package, all: &[Package]) -> Result<bool> {
 impl Package {
     fn folder(&self) -> &Path {
         self.manifest_path.parent().expect("a manifest lies in a folder")
+    }
+
+    /// Whether a license file is the crate's, and not that of a bundled library. A crate may bundle its own repository.
+    fn is_own_license(&self, file: &Path) -> bool {
+        let repository = self.repository.as_ref().and_then(|url| url.rsplit('/').next());
+        let own = [Some(self.folder().to_owned()), repository.map(|name| self.folder().join(name))];
+        own.iter().flatten().any(|folder| file.parent() == Some(folder))
     }
 }
 
