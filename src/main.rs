@@ -8,7 +8,6 @@ use std::process::ExitCode;
 
 use chronik::cli::{self, Action, CliError};
 use config::Config;
-use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_mult};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -17,7 +16,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const USAGE_EXIT_CODE: u8 = 2;
 
 fn main() -> ExitCode {
-    configure_allocator();
     program::record_commit!();
     let words = operator::spelling::current(std::env::args_os().collect(), cli::command);
     program::refuse_secrets_among(&words, cli::command);
@@ -36,16 +34,10 @@ fn main() -> ExitCode {
     }
 }
 
-/// Must run before the first allocation, which maps the heap.
-fn configure_allocator() {
-    // Only the pools of records ask for huge pages.
-    mimalloc::option_set_enabled(mi_option_allow_thp, false);
-    // Freed memory returns to the system after one second, and not after four.
-    mimalloc::option_set(mi_option_arena_purge_mult, 1);
-}
-
 fn run(config: Config) -> ExitCode {
     runtime::block_stop_signals();
+    // Freed memory returns to the system after one second, and not after four.
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_mult, 1);
     let _log = match cli::log::start(&config.process.log_level) {
         Ok(log) => log,
         Err(error) => {
