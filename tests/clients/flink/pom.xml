@@ -6,6 +6,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
+    <!-- The latest release that has a connector for Kafka. -->
     <flink.version>2.2.1</flink.version>
   </properties>
   <dependencies>
