@@ -100,8 +100,9 @@ pub(crate) fn install(_client: &str) -> Result<String> {
 /// Copies librdkafka's sources into `folder`, and runs their `configure` script there.
 fn configure(sources: &Path, folder: &Path) -> Result<()> {
     quietly(command("cp", ["-rT"]).arg(sources).arg(folder))?;
-    // Cargo unpacks scripts without execute permission.
-    quietly(command("sh", ["-c", "chmod +x configure mklove/* && ./configure"]).current_dir(folder))
+    // Cargo unpacks scripts without execute permission. Debian's RapidJSON has an invalid template that nothing uses.
+    let script = "chmod +x configure mklove/* && ./configure --CXXFLAGS=-Wno-template-body";
+    quietly(command("sh", ["-c", script]).current_dir(folder))
 }
 
 fn make(folder: &Path, arguments: &[&str]) -> Result<()> {
