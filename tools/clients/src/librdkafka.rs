@@ -32,9 +32,12 @@ const SETTINGS: [&str; 2] = ["num.partitions=4", "group.initial.rebalance.delay.
 const PROPERTIES: &str = "test.topic.random=true\ntest.timeout.multiplier=3\nenable.random.seed=false\n";
 /// Tests that depend on timing. They fail now and then on a busy machine, so they get a second attempt. In 0045, the
 /// client never subscribes again if it unsubscribes while a revocation is pending, also against Kafka. In 0097, it
-/// reports another error code if the broker refuses its certificate before the first `SSL_connect` returns.
-const TRIED_TWICE: [&str; 13] =
-    ["0026", "0030", "0041", "0045", "0055", "0084", "0086", "0091", "0093", "0097", "0102", "0103", "0125"];
+/// reports another error code if a certificate is refused before the first `SSL_connect` returns. In 0115, it can learn
+/// of a denial before `produce` returns. In 0142, it reports an error for a login that it has cut short itself.
+const TRIED_TWICE: [&str; 15] = [
+    "0026", "0030", "0041", "0045", "0055", "0084", "0086", "0091", "0093", "0097", "0102", "0103", "0115", "0125",
+    "0142",
+];
 
 /// Tests of consumer groups, which run a second time with the protocol of KIP-848.
 const BOTH_PROTOCOLS: [&str; 11] =
