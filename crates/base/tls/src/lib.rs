@@ -36,6 +36,7 @@ pub use flaw::{Flaw, FlawKind};
 pub use load::{Loaded, Loader};
 pub use refusal::explain;
 pub use subject::subject;
+pub use trust::system_authorities;
 
 #[expect(deprecated, reason = "`ring` lacks post-quantum key exchange, but the alternative needs a large C build")]
 pub fn provider() -> rustls::crypto::CryptoProvider {

@@ -1,7 +1,7 @@
 //! The certificates of a trust store. Each admits itself; only a CA's also admits those that it has signed.
 
 use auth::settings::TrustStore;
-use rustls::pki_types::TrustAnchor;
+use rustls::pki_types::{CertificateDer, TrustAnchor};
 use rustls::{DistinguishedName, RootCertStore};
 
 use crate::certificate::Certificate;
@@ -13,6 +13,13 @@ const WEAK: &str = "whose key is too weak or not supported, so it admits nobody;
                     to 8192 bits, P-256, P-384, P-521 or Ed25519";
 const UNCLEAR: &str = "which does not say that it is a CA, so it admits only itself; if it signs others, issue it \
                        again with the same key and basicConstraints=CA:TRUE";
+
+/// The authorities that the system trusts, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. Certificates that rustls cannot
+/// read are left out, because one of them would make an HTTP client unusable.
+pub fn system_authorities() -> impl Iterator<Item = CertificateDer<'static>> {
+    let found = rustls_native_certs::load_native_certs().certs;
+    found.into_iter().filter(|der| RootCertStore::empty().add(der.clone()).is_ok())
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Trusted {
@@ -59,7 +66,7 @@ impl Trusted {
 
     pub(crate) fn of_the_system() -> Result<Trusted, KeyError> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(system_authorities());
         if roots.is_empty() {
             return Err(KeyError(
                 "this system trusts no certificates; set ssl.truststore.location, or install the package ca-certificates"
