@@ -74,6 +74,17 @@ pub(super) fn run_some<T>(sim: &SimDisk, future: impl Future<Output = T>, left: 
     }
 }
 
+/// The offsets of the records of `key` in these batches.
+fn offsets_in(bytes: &[u8], key: u8) -> Vec<i64> {
+    let mut offsets = Vec::new();
+    for batch in batches(bytes) {
+        let records = Records::of(batch.expect("a batch").1, 1 << 20).expect("readable");
+        let of_key = records.iter().map(|record| record.expect("a record")).filter(|record| record.key == Some(&[key]));
+        offsets.extend(of_key.map(|record| record.offset));
+    }
+    offsets
+}
+
 impl Compacted {
     fn new(seed: u64, config: LogConfig) -> Compacted {
         Compacted {
@@ -214,14 +225,7 @@ impl Compacted {
     /// The offsets of the records of `key` that a reader gets.
     fn offsets_of(&mut self, key: u8) -> Vec<i64> {
         let start = self.rig.log().offsets().log_start_offset;
-        let (bytes, mut offsets) = (self.rig.read_all(start, 1_000).expect("it can be read"), Vec::new());
-        for batch in batches(&bytes) {
-            let records = Records::of(batch.expect("a batch").1, 1 << 20).expect("readable");
-            let of_key =
-                records.iter().map(|record| record.expect("a record")).filter(|record| record.key == Some(&[key]));
-            offsets.extend(of_key.map(|record| record.offset));
-        }
-        offsets
+        offsets_in(&self.rig.read_all(start, 1_000).expect("it can be read"), key)
     }
     fn newest(&mut self, key: u8) -> Option<i64> {
         self.offsets_of(key).pop()

@@ -87,11 +87,8 @@ fn truncated_data_is_refused() {
     let text = text();
     for codec in &CODECS[1..] {
         let bytes = compress(*codec, &text);
-        for cut in (1..bytes.len()).step_by(61).chain([bytes.len() - 1]) {
-            let result = decompress(*codec, &bytes[..cut], text.len());
-            // An LZ4 frame need not mark its end.
-            let is_whole = result.as_ref().is_ok_and(|bytes| **bytes == text);
-            assert!(result.is_err() || (*codec == Compression::Lz4 && is_whole), "{codec:?} cut at {cut}");
+        for cut in (1..bytes.len()).step_by(61).chain([bytes.len() - 4, bytes.len() - 1]) {
+            assert!(decompress(*codec, &bytes[..cut], text.len()).is_err(), "{codec:?} cut at {cut}");
         }
     }
 }

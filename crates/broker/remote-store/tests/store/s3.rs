@@ -36,10 +36,13 @@ fn each_refusal_has_its_remedy_and_no_credential() {
         assert!(error.to_string().contains(remedy) && !error.to_string().contains("hush"), "{error}");
         assert_eq!(error.is_not_found(), body.contains("NoSuchKey"));
     }
-    for (variable, remedy) in
-        [(("AWS_ALLOW_HTTP", "false"), "AWS_ALLOW_HTTP=true"), (("AWS_ACCESS_KEY_ID", "a\n"), "line break")]
-    {
-        assert!(open(&listener, &[variable]).err().unwrap().to_string().contains(remedy));
+    for (variable, remedy) in [
+        (("AWS_ALLOW_HTTP", "false"), "AWS_ALLOW_HTTP=true"),
+        (("AWS_ACCESS_KEY_ID", "hush\n"), "line break"),
+        (("AWS_PROXY_URL", "socks5://user:hush@127.0.0.1:1"), "AWS_PROXY_URL is no HTTP proxy"),
+    ] {
+        let error = open(&listener, &[variable]).err().unwrap().to_string();
+        assert!(error.contains(remedy) && !error.contains("hush"), "{error}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! When tombstones go, and when an idle log is compacted.
 
+use records::batch::HEADER_BYTES;
+
 use super::*;
 
 const VICTIM: u8 = 200;
@@ -30,6 +32,26 @@ fn a_tombstone_stays_while_the_log_cannot_store_that_it_may_be_gone() {
     log.rig.sim.fail(Fault::every(FaultOn::Write, "tombstones-replicated-to").with(DiskErrorReason::NoSpace));
     log.compact_until_tombstones_expire();
     assert_eq!(log.offsets_of(VICTIM), [1]);
+}
+
+/// The first two releases stored compressed batches without reading them. Such a batch may hold a value of any key.
+#[test]
+fn a_batch_that_cannot_be_decoded_stays_with_all_later_tombstones() {
+    let mut log = Compacted::new(8, config());
+    let record = NewRecord { key: Some(&[VICTIM]), ..NewRecord::value(b"hidden") };
+    let whole = BatchBuilder::new(log.rig.now_ms).compression(Compression::Lz4).with(record).build();
+    let without_end_mark = &whole[HEADER_BYTES..whole.len() - 4];
+    let mut undecodable = Vec::new();
+    BatchHeader::parse(&whole).unwrap().write(without_end_mark, &mut undecodable);
+    log.rig.append(&undecodable).unwrap();
+    log.append(&[(VICTIM, false)], Compression::None, 0);
+    log.append(&[(VICTIM, true)], Compression::None, 0);
+    log.compact_until_tombstones_expire();
+
+    let bytes = log.rig.read_all(0, 1_000).unwrap();
+    let (first, later) = bytes.split_at(undecodable.len());
+    assert_eq!(&first[HEADER_BYTES..], without_end_mark);
+    assert_eq!(offsets_in(later, VICTIM), [2]);
 }
 
 #[test]
