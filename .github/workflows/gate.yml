@@ -18,6 +18,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The gate installs Debian's packages. The compiler is pinned, because a new lint of clippy fails the gate.
+      # Debian's GCC is older than 16, but has all of C23 that the tests use.
       image: rust:1.100-trixie
       # The gate fails if it must skip a test, and the tests use io_uring, mounts, network namespaces, cgroups and IPv6.
       # In a cgroup namespace of its own, the container could not limit the memory of a new cgroup.
@@ -36,6 +37,9 @@ jobs:
         with:
           distribution: temurin
           java-version: "25"
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - uses: actions/setup-node@v6
         with:
           node-version: "26"

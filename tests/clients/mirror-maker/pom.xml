@@ -1,20 +1,17 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- MirrorMaker 2: Kafka's own jars have the rest. It runs in the worker of the release that the other tests have. -->
+  <!-- MirrorMaker 2: Kafka's own jars have the rest. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>chronik</groupId>
   <artifactId>mirror-maker</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
-  <properties>
-    <plugin.version>4.4.0</plugin.version>
-  </properties>
   <dependencies>
     <dependency>
-      <groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>${plugin.version}</version>
+      <groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>${kafka.version}</version>
       <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
     <dependency>
-      <groupId>org.apache.kafka</groupId><artifactId>connect-mirror-client</artifactId><version>${plugin.version}</version>
+      <groupId>org.apache.kafka</groupId><artifactId>connect-mirror-client</artifactId><version>${kafka.version}</version>
       <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
   </dependencies>
