@@ -1,4 +1,7 @@
 //! Writes responses in request order. Consecutive responses that are ready are combined into one write.
+//!
+//! *Invariants*: a response keeps its request's permits until it is written. They pay for its memory, and show whether
+//! a client that does not read must make room for others.
 
 use std::io;
 use std::time::Duration;
@@ -70,7 +73,6 @@ impl<'a> Writer<'a> {
     /// were still read could overtake a refused one.
     async fn hold_back(&mut self, delay: Duration) {
         self.drop_unanswered();
-        self.out.held.clear();
         self.broker.rt.sleep(delay).await;
     }
 
@@ -126,6 +128,7 @@ impl<'a> Writer<'a> {
     /// Writes the collected responses and releases their memory.
     async fn write(&mut self, write: &mut WriteHalf) -> Result<(), CloseCause> {
         let Writer { broker, connection, patience, next, out, .. } = self;
+        debug_assert!(out.frames.is_empty() || !out.held.is_empty(), "a response has lost its permits");
         let is_wanted = || {
             let mut requests = out.held.iter().chain(next.iter().map(|next| &next.held));
             requests.any(|held| held.wanted_bytes() > 0) || connection.wanted_bytes() > 0
