@@ -66,6 +66,8 @@ pub struct Leader {
     isr: Isr,
     /// Boxed, because few leaders have one.
     probation: Option<Box<Probation>>,
+    /// Produces with acks=0. Their wait never ends with an error, which would close the producer's connection.
+    silent_waiters: ProduceWaiters,
     flushed_waiters: ProduceWaiters,
     replicated_waiters: ProduceWaiters,
     watches: BTreeSet<WatchTicket>,
@@ -102,6 +104,7 @@ impl Leader {
             offsets,
             isr: Isr::new(broker, assignment, offsets.log_start(), min_insync, lag_limits, injected, now),
             probation,
+            silent_waiters: ProduceWaiters::default(),
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
             tier_start: None,
@@ -184,7 +187,7 @@ impl Leader {
     /// or earlier if it is a duplicate. If it has reached that level already, the request is answered immediately.
     pub fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
         let (queue, reached) = match acks {
-            Acks::None => return fx.push(acknowledge(&waiter, self.client_start())),
+            Acks::None => (&mut self.silent_waiters, self.offsets.flushed_end().0),
             Acks::Leader => (&mut self.flushed_waiters, self.offsets.flushed_end().0),
             Acks::All => (&mut self.replicated_waiters, self.offsets.high_watermark().0),
         };
@@ -198,6 +201,7 @@ impl Leader {
     pub fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
         self.offsets.flush_to(end);
         let log_start = self.client_start();
+        self.silent_waiters.release(end.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
         self.flushed_waiters.release(end.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
         self.advance_high_watermark(fx);
     }
@@ -360,6 +364,8 @@ impl Leader {
 
     fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
         let flushed_end = self.offsets.flushed_end().0;
+        let log_start = self.client_start();
+        self.silent_waiters.expire(now, flushed_end, |w| fx.push(acknowledge(&w, log_start)));
         self.flushed_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, AckError::TimedOut)));
         self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, AckError::TimedOut)));
         self.reevaluate(now, fx);
@@ -388,6 +394,8 @@ impl Leader {
     /// The leadership ended, or the disk is full: refuses all waiting produces with `reason`, and wakes all waiting
     /// fetches.
     pub fn on_resigned(&mut self, reason: AckError, fx: &mut Effects) {
+        let log_start = self.client_start();
+        self.silent_waiters.drain(|w| fx.push(acknowledge(&w, log_start)));
         self.flushed_waiters.drain(|w| fx.push(refuse(&w, reason)));
         self.replicated_waiters.drain(|w| fx.push(refuse(&w, reason)));
         self.wake_watches(fx);
@@ -402,13 +410,22 @@ impl Leader {
         self.watches.remove(&ticket);
     }
 
-    /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
-    /// a controller is known again.
+    /// Whether a produce has timed out while its batch is still not flushed here.
+    pub fn is_flush_overdue(&self) -> bool {
+        self.waiters().iter().any(|waiters| waiters.expired_end_offset() > self.offsets.flushed_end().0)
+    }
+
+    fn waiters(&self) -> [&ProduceWaiters; 3] {
+        [&self.silent_waiters, &self.flushed_waiters, &self.replicated_waiters]
+    }
+
+    /// Whether ticks are needed: a produce waits or has waited in vain, a replica lags or is awaited, or the leader has
+    /// not noticed yet that a controller is known again.
     pub fn needs_tick(&self) -> bool {
         self.ack_timeout.is_some()
             || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
-            || !self.flushed_waiters.is_empty()
-            || !self.replicated_waiters.is_empty()
+            || self.waiters().iter().any(|waiters| !waiters.is_empty())
+            || self.is_flush_overdue()
             || self.isr.needs_tick(self.offsets.log_end().0)
     }
 

@@ -16,7 +16,8 @@ pub struct ProduceTicket(pub u64);
 /// How durable a batch must be before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// acks=0: the client expects no response.
+    /// acks=0: the client expects no response. The request still waits for the leader's flush, because its memory
+    /// permit is all that keeps a fast producer from filling the memory with unwritten batches.
     None,
     /// acks=1: flushed by the leader.
     Leader,
@@ -54,6 +55,8 @@ pub(crate) struct ProduceWaiters {
     /// A lower bound of all deadlines. It may be earlier than necessary: the waiter that set it may have been released
     /// since, or may still be waiting for the local flush.
     earliest_deadline: Option<Monotonic>,
+    /// The highest end offset of a waiter that has expired.
+    expired_end_offset: i64,
 }
 
 impl ProduceWaiters {
@@ -84,6 +87,7 @@ impl ProduceWaiters {
         self.queue.retain(|w| {
             let expired = w.deadline_at(flushed_end) <= now;
             if expired {
+                self.expired_end_offset = self.expired_end_offset.max(w.end_offset);
                 each(*w);
             }
             !expired
@@ -103,6 +107,10 @@ impl ProduceWaiters {
     pub(crate) fn drain(&mut self, each: impl FnMut(Waiter)) {
         self.earliest_deadline = None;
         self.queue.drain(..).for_each(each);
+    }
+
+    pub(crate) fn expired_end_offset(&self) -> i64 {
+        self.expired_end_offset
     }
 
     pub(crate) fn is_empty(&self) -> bool {

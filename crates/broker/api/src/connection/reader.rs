@@ -30,8 +30,9 @@ pub(super) async fn run(
         Ok(false)
     };
     let payer = || connection.session.throttle.payer();
+    // `stopped` comes first: a request that was dispatched after the queue has closed would lose its permits.
     let moves =
-        or(meter::task(&broker.rt, payer, pin!(read_all(&broker, &connections, &connection, &mut frames))), stopped)
+        or(stopped, meter::task(&broker.rt, payer, pin!(read_all(&broker, &connections, &connection, &mut frames))))
             .await;
     match moves {
         Ok(true) => connection.departure.keep(frames),

@@ -48,9 +48,11 @@ pub(crate) struct Pending {
     broker: Rc<Broker>,
     listener: usize,
     header: Header,
-    /// With acks=0 there is no response. The request waits all the same, so that it holds its memory while its batches
-    /// are queued for other shards.
+    /// With acks=0 there is no response. The request waits all the same, so that it holds its memory until its batches
+    /// are flushed.
     acks: Acks,
+    /// Why the connection ends after that wait, if a batch with acks=0 was refused before any shard saw it.
+    close: Option<Box<Close>>,
     pause_ms: i32,
     deadline: Monotonic,
     /// `None` once the response has been taken.
@@ -186,14 +188,12 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         let call = ShardProduce { acks, deadline, received, refused_at, parts };
         calls.push(ShardCall { slots, call: broker.ask_in_group(&together, shard, call) });
     }
-    if let Some(close) = close {
-        return Err(*close);
-    }
     Ok(crate::Pending::Produce(Box::new(Pending {
         broker: broker.clone(),
         listener: session.listener,
         header,
         acks,
+        close,
         pause_ms: context.pause_ms(),
         deadline,
         draft: Some(draft),
@@ -229,6 +229,9 @@ impl Pending {
                 }
             }
             self.calls.pop();
+        }
+        if let Some(close) = self.close.take() {
+            return Poll::Ready(Err(*close));
         }
         let Some(mut draft) = self.draft.take().filter(|_| self.acks != Acks::None) else {
             return Poll::Ready(self.errors.first().map_or(Ok(EncodedResponse::default()), |((_, id), error)| {

@@ -228,15 +228,19 @@ impl Produces {
 
     /// Checks that the replica can take a batch now: it leads, its disk keeps up, and enough replicas are in sync.
     fn admit(&self, replica: &LocalReplica, acks: Acks, now: Monotonic) -> Result<(), ProduceError> {
-        // Requests that time out release their memory budget, but their batches stay in memory until they are written.
         if replica.is_backed_up(now, FLUSH_WAIT) {
             return Err(ProduceError::Storage);
         }
-        match replica.role.leader() {
-            None => Err(self.not_led(replica.id)),
-            Some(leader) if !leader.serves() => Err(ProduceError::NotLeader),
-            Some(leader) => leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas),
+        let leader = replica.role.leader().ok_or_else(|| self.not_led(replica.id))?;
+        if !leader.serves() {
+            return Err(ProduceError::NotLeader);
         }
+        leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas)?;
+        // Requests that time out release their memory budget, but their batches stay in memory until they are written.
+        if leader.is_flush_overdue() || replica.dir.has_too_much_overdue(now) {
+            return Err(ProduceError::Storage);
+        }
+        Ok(())
     }
 
     /// Appends a producer's new batch, and returns its offsets.

@@ -128,8 +128,7 @@ impl Model {
         let (high, flushed, is_enough) = (self.high, self.flushed, self.is_enough());
         self.waiting.retain(|ticket, (acks, base, end, _)| {
             let (reached, is_lost) = match acks {
-                Acks::None => (i64::MAX, false),
-                Acks::Leader => (flushed, false),
+                Acks::None | Acks::Leader => (flushed, false),
                 Acks::All => (high, !is_enough),
             };
             if *end <= reached {
@@ -140,6 +139,11 @@ impl Model {
             *end > reached && !is_lost
         });
     }
+}
+
+/// The answer to a produce whose wait has failed.
+fn given_up(acks: Acks, base_offset: i64, error: AckError) -> Result<i64, AckError> {
+    if acks == Acks::None { Ok(base_offset) } else { Err(error) }
 }
 
 struct Run {
@@ -262,18 +266,19 @@ impl Run {
             Input::Time(passed) => {
                 self.model.now += passed;
                 let (now, flushed) = (self.model.now, self.model.flushed);
-                self.model.waiting.retain(|ticket, (_, _, end_offset, deadline)| {
+                self.model.waiting.retain(|ticket, (acks, base, end_offset, deadline)| {
                     let is_late = *deadline + if *end_offset <= flushed { 0 } else { FLUSH_PATIENCE } <= now;
                     if is_late {
-                        expected.answers.insert(*ticket, Err(AckError::TimedOut));
+                        expected.answers.insert(*ticket, given_up(*acks, *base, AckError::TimedOut));
                     }
                     !is_late
                 });
                 self.leader.on_tick(Monotonic(now), &mut fx);
             }
             Input::Resign => {
-                let refused = std::mem::take(&mut self.model.waiting).into_keys();
-                expected.answers.extend(refused.map(|ticket| (ticket, Err(AckError::NotLeader))));
+                for (ticket, (acks, base, ..)) in std::mem::take(&mut self.model.waiting) {
+                    expected.answers.insert(ticket, given_up(acks, base, AckError::NotLeader));
+                }
                 expected.wakes.extend(self.model.parked.iter());
                 self.leader.on_resigned(AckError::NotLeader, &mut fx);
             }
