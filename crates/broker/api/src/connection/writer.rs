@@ -73,6 +73,10 @@ impl<'a> Writer<'a> {
     /// were still read could overtake a refused one.
     async fn hold_back(&mut self, delay: Duration) {
         self.drop_unanswered();
+        // The refused batches are gone, and other producers may need their memory.
+        for permit in self.out.held.iter_mut().filter_map(|held| held.of_shard.as_mut()) {
+            permit.shrink_to(self.out.bytes);
+        }
         self.broker.rt.sleep(delay).await;
     }
 
