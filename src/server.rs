@@ -76,8 +76,8 @@ impl Setup {
 /// Time limit for a graceful shutdown, after which the process exits regardless. It is below the 10 s after which
 /// supervisors kill a process. Only a broker with thousands of leaderships takes time before it (`shedding`).
 const STOP_TIME_MAX: Duration = Duration::from_millis(9_500);
-/// The first part of [`STOP_TIME_MAX`], in which shards may still begin optional work. The rest is kept for writing
-/// their checkpoints and setting the files' times.
+/// The first part of [`STOP_TIME_MAX`], in which shards may still wait for clients and begin optional work. The rest is
+/// kept for writing their checkpoints and setting the files' times.
 const STOP_OPTIONAL_WORK_MAX: Duration = Duration::from_millis(6_500);
 
 #[expect(clippy::disallowed_methods, reason = "the simulator has no main thread")]

@@ -82,8 +82,9 @@ impl ShardCore {
             Request::ShardCore(ShardCoreRequest::Stop(Stop)) => rt.spawn(async move {
                 if let Some(Begun { shard, clients }) = self.begun.get() {
                     let begun = self.shutdown_begun_at.get_or_init(|| self.world.rt.now());
-                    clients.stop().await;
-                    shard.stop(begun.after(STOP_OPTIONAL_WORK_MAX)).await;
+                    let deadline = begun.after(STOP_OPTIONAL_WORK_MAX);
+                    clients.stop(deadline).await;
+                    shard.stop(deadline).await;
                 }
                 caller.reply::<Stop>(());
                 self.stopped.notify();

@@ -11,7 +11,7 @@ use limits::ShardMemory;
 use mesh::Caller;
 use mesh::admin_link::Link;
 use mesh::message::{ClientConnection, Core, MakeRoom, MoveQuestion, TakeClientUsage};
-use model::ShardId;
+use model::{Monotonic, ShardId};
 use runtime::StopFlag;
 use security::Security;
 use shard::{Host, Shard};
@@ -90,13 +90,13 @@ impl Clients {
         self.broker.rt.spawn(async move { caller.reply::<TakeClientUsage>(connections.take_client_usage(&rt).await) });
     }
 
-    /// Waits for the requests in flight, and closes all connections.
-    pub fn stop(&self) -> LocalBoxFuture<'_, ()> {
-        Box::pin(async {
+    /// Waits for the requests in flight, but not beyond `deadline`, and closes all connections.
+    pub fn stop(&self, deadline: Monotonic) -> LocalBoxFuture<'_, ()> {
+        Box::pin(async move {
             let Broker { rt, shard, .. } = &*self.broker;
             self.connections.stop_reading();
             shard.stop_waiting();
-            let deadline = rt.now().after(limits::DRAIN_MAX);
+            let deadline = deadline.min(rt.now().after(limits::DRAIN_MAX));
             // No request can be answered while the disk does not respond.
             let is_in_vain = || shard.dirs.any_stalls_for(limits::DISK_STALL_WHEN_STOPPING_MAX);
             while self.connections.count() > 0 && rt.now() < deadline && !is_in_vain() {
