@@ -13,6 +13,7 @@ mod producers;
 mod queues;
 mod repair;
 mod replication;
+mod request_memory;
 mod sick_brokers;
 mod sites;
 mod slow_followers;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use kafka_protocol::ResponseError::{
     NetworkException, NotEnoughReplicas, NotEnoughReplicasAfterAppend, NotLeaderOrFollower,
 };
-use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use records::batch::{BatchBuilder, NewRecord};
 
@@ -160,7 +159,7 @@ fn a_leader_whose_followers_are_gone_refuses_and_resumes_when_they_return() {
 }
 
 /// Broker 1 leads, and has had neither followers nor a controller for long enough to delay its refusals by a second.
-fn with_a_lone_leader() -> Cluster {
+pub(super) fn with_a_lone_leader() -> Cluster {
     let mut cluster = Cluster::ready(1, &[1, 1, 1]);
     cluster.create_topic(1, &[1, 2, 3], &[MIN_TWO]);
     cluster.produce_batch(1, 0, 1);
@@ -191,26 +190,6 @@ fn a_leader_without_a_controller_takes_a_second_to_refuse_and_stores_nothing_beh
     }
     cluster.pass(SECOND);
     assert_eq!(cluster.log(1, 0).end_offset, 2);
-}
-
-/// Otherwise, clients that never read could fill the broker's memory with responses.
-#[test]
-fn a_delayed_refusal_counts_against_the_budget_until_the_client_reads_it() {
-    let mut cluster = with_a_lone_leader();
-    let metrics = cluster.metrics(1).expect("it runs");
-    cluster.run(async move |console| {
-        let mut request = rpc::produce(TOPIC, 0, BatchBuilder::new(0).with(NewRecord::value(b"record")).build(), ALL);
-        // Each unknown partition adds an error message, until the response is larger than the socket's buffers.
-        let unknown = (1..20_000).map(|index| PartitionProduceData::default().with_index(index));
-        request.topic_data[0].partition_data.extend(unknown);
-        let mut wire = console.connect(1).await.expect("it listens");
-        wire.send(&request, PRODUCE_VERSION).await.expect("it is open");
-        console.rt.sleep(Duration::from_secs(5)).await;
-        assert!(metrics.shards[0].request_memory.get() > 1 << 20);
-        wire.receive::<ProduceRequest>(PRODUCE_VERSION).await.expect("it answers");
-        console.rt.sleep(Duration::from_secs(5)).await;
-        assert_eq!(metrics.shards[0].request_memory.get(), 0);
-    });
 }
 
 /// Connections break at random points, also inside a frame. Every answer must be true, and in the end all logs must be

@@ -1,0 +1,119 @@
+//! A produce request counts against the memory budget for as long as the broker holds its batches or its response.
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
+use records::batch::{BatchBuilder, NewRecord};
+
+use super::replication::with_a_lone_leader;
+use crate::client::rpc::{self, PRODUCE_VERSION};
+use crate::script::{ALL, Cluster, LEADER, TOPIC};
+use crate::wire::Wire;
+use crate::world::{MS, SECOND};
+
+const VALUE_BYTES: usize = 200_000;
+/// Each unknown partition adds an error message, so this many make a response larger than the socket's buffers.
+const MANY: i32 = 20_000;
+
+/// Sends broker 1 a batch for partition 0, together with partitions that do not exist. Reads no response.
+fn send(cluster: &mut Cluster, acks: i16, unknown_partitions: i32) -> Wire {
+    let batch = BatchBuilder::new(0).with(NewRecord::value(&vec![7; VALUE_BYTES])).build();
+    let mut request = rpc::produce(TOPIC, 0, batch, acks);
+    let unknown = (1..=unknown_partitions).map(|index| PartitionProduceData::default().with_index(index));
+    request.topic_data[0].partition_data.extend(unknown);
+    cluster.run(async move |console| {
+        let mut wire = console.connect(1).await.expect("it listens");
+        if acks == 0 {
+            wire.send_without_response(&request, PRODUCE_VERSION).await.expect("it is open");
+        } else {
+            wire.send(&request, PRODUCE_VERSION).await.expect("it is open");
+        }
+        wire
+    })
+}
+
+/// What requests held on broker 1 when it last looked, which it does every two seconds.
+fn held_bytes(cluster: &Cluster) -> usize {
+    cluster.metrics(1).expect("it runs").shards[0].request_memory.get() as usize
+}
+
+/// Otherwise, a producer that is faster than the disk would fill the broker's memory.
+#[test]
+fn a_batch_without_acks_counts_until_it_is_flushed_even_if_the_rest_of_its_request_is_refused() {
+    for unknown_partitions in [0, 1] {
+        let mut cluster = Cluster::ready(1, &[1]);
+        cluster.create_topic(1, &[1], &[]);
+        cluster.produce_batch(1, 0, 1);
+        cluster.disk(1).stall_until(cluster.now_ns() + 4 * SECOND);
+        let _wire = send(&mut cluster, 0, unknown_partitions);
+        cluster.pass(3 * SECOND);
+        assert!(held_bytes(&cluster) >= VALUE_BYTES, "{unknown_partitions} unknown partitions");
+        cluster.until("the memory is free", |it| held_bytes(it) == 0);
+        assert_eq!(cluster.log(1, 0).end_offset, 2);
+    }
+}
+
+/// A closed connection would lose the producer's records for other partitions.
+#[test]
+fn a_batch_without_acks_closes_no_connection_if_its_leader_moves_before_the_flush() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    cluster.create_topic(1, &[1, 2], &[]);
+    cluster.produce_batch(1, 0, 1);
+    cluster.disk(1).set_queue_ns_per_kib(7 * MS);
+    let mut wire = send(&mut cluster, 0, 0);
+    cluster.pass(50 * MS);
+    cluster.elect(0, 2);
+    cluster.until("the former leader knows", |it| !it.leads(1, 0));
+    cluster.run(async move |_| wire.ask(&ApiVersionsRequest::default(), 0).await.expect("it is open"));
+}
+
+/// The batches of requests that have timed out count against no budget, so no more must be added to them.
+#[test]
+fn a_disk_takes_no_batches_while_those_of_timed_out_requests_are_unflushed() {
+    let mut cluster = Cluster::ready(1, &[1]);
+    cluster.create_topic(2, &[1], &[]);
+    (0..2).for_each(|partition| cluster.produce_batch(1, partition, 1));
+    // The disk takes 1 MB/s, so each flush ends in time, but the whole backlog takes 40 s.
+    cluster.disk(1).set_queue_ns_per_kib(MS);
+    let _wires = Vec::from_iter((0..200).map(|_| send(&mut cluster, LEADER, 0)));
+    cluster.pass(32 * SECOND);
+    assert_eq!(cluster.produce(1, 1, b"more", LEADER), Err(ResponseError::KafkaStorageError));
+    cluster.until("few late bytes are left", |it| it.produce(1, 1, b"more", LEADER).is_ok());
+    assert_eq!(cluster.produce(1, 0, b"more", LEADER), Err(ResponseError::KafkaStorageError));
+    cluster.until("the late log has caught up", |it| it.produce(1, 0, b"more", LEADER) == Ok(201));
+}
+
+/// Otherwise, clients that never read would fill the broker's memory.
+#[test]
+fn a_delayed_refusal_counts_until_the_client_reads_it() {
+    let mut cluster = with_a_lone_leader();
+    let mut wire = send(&mut cluster, ALL, MANY);
+    cluster.pass(5 * SECOND);
+    assert!(held_bytes(&cluster) > 500_000, "{}", held_bytes(&cluster));
+    cluster.run(async move |_| wire.receive::<ProduceRequest>(PRODUCE_VERSION).await.expect("it answers"));
+    cluster.until("the memory is free", |it| held_bytes(it) == 0);
+}
+
+/// Otherwise, refused producers would make those of other topics wait for memory.
+#[test]
+fn a_refused_batch_does_not_count_while_its_refusal_is_delayed() {
+    let mut cluster = with_a_lone_leader();
+    let mut wires = Vec::new();
+    for _ in 0..10 {
+        wires.push(send(&mut cluster, ALL, 0));
+        cluster.pass(500 * MS);
+    }
+    assert!((1..1_000).contains(&held_bytes(&cluster)), "{}", held_bytes(&cluster));
+}
+
+/// The broker first waits in vain to hand its leaderships over. The process is ended 9.5 s after the signal.
+#[test]
+fn an_unread_response_leaves_a_stopping_broker_time_for_its_checkpoints() {
+    let mut cluster = with_a_lone_leader();
+    let _wire = send(&mut cluster, ALL, MANY);
+    cluster.pass(2 * SECOND);
+    let begun_ns = cluster.now_ns();
+    cluster.begin_stop(1);
+    cluster.until_stopped(1);
+    assert_eq!((cluster.now_ns() - begun_ns) / SECOND, 6);
+}
