@@ -162,10 +162,6 @@ pub const SESSION_ENTRY_BYTES: usize = 512;
 /// What a fetch session is charged for itself, and for each shard that may have one of its partitions.
 pub const SESSION_SHARD_BYTES: usize = 2 << 10;
 
-/// A shard takes no batches for a directory while logs whose produces have timed out have more unflushed bytes than this.
-/// No budget pays for those bytes. Below this limit, only the late logs refuse, so one stuck log stops no other.
-pub const OVERDUE_BYTES_MAX: usize = 4 << 20;
-
 /// Interval of checks for produce requests that have timed out. There are no checks while no request waits.
 pub const PRODUCE_TIMEOUT_SWEEP: Duration = Duration::from_millis(20);
 /// Maximum time that a produce request waits when this shard is about to become the leader. Later requests on the

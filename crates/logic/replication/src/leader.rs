@@ -21,7 +21,7 @@ use model::{
 use crate::isr::{Assignment, Isr, ReplicaStatus};
 use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use crate::probation::Probation;
-use crate::produce_waiters::{Acks, ProduceWaiters, Waiter};
+use crate::produce_waiters::{Acks, FlushProgress, ProduceWaiters, Waiter};
 use crate::replica::{LagLimits, ReplicationSession};
 use crate::{AckError, Acknowledged, Effect, Effects, WatchTicket, divergence};
 
@@ -70,6 +70,8 @@ pub struct Leader {
     silent_waiters: ProduceWaiters,
     flushed_waiters: ProduceWaiters,
     replicated_waiters: ProduceWaiters,
+    /// As of the last tick, or of the first append after all was flushed.
+    flush_progress: FlushProgress,
     watches: BTreeSet<WatchTicket>,
     /// Where the partition begins, if it has records in the store.
     tier_start: Option<LogStartOffset>,
@@ -107,6 +109,7 @@ impl Leader {
             silent_waiters: ProduceWaiters::default(),
             flushed_waiters: ProduceWaiters::default(),
             replicated_waiters: ProduceWaiters::default(),
+            flush_progress: FlushProgress { end_offset: offsets.flushed_end().0, since: now },
             tier_start: None,
             watches: BTreeSet::new(),
             ack_timeout: None,
@@ -179,7 +182,11 @@ impl Leader {
     }
 
     pub fn on_appended(&mut self, end: LogEndOffset, now: Monotonic) {
-        self.isr.on_append(self.offsets.log_end().0, end.0, now);
+        let log_end = self.offsets.log_end().0;
+        if log_end == self.offsets.flushed_end().0 {
+            self.flush_progress = FlushProgress { end_offset: log_end, since: now };
+        }
+        self.isr.on_append(log_end, end.0, now);
         self.offsets.append_to(end);
     }
 
@@ -362,12 +369,20 @@ impl Leader {
         self.expire(now, fx);
     }
 
+    fn note_flush_progress(&mut self, now: Monotonic) -> FlushProgress {
+        let end_offset = self.offsets.flushed_end().0;
+        if end_offset != self.flush_progress.end_offset {
+            self.flush_progress = FlushProgress { end_offset, since: now };
+        }
+        self.flush_progress
+    }
+
     fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
-        let flushed_end = self.offsets.flushed_end().0;
+        let flushed = self.note_flush_progress(now);
         let log_start = self.client_start();
-        self.silent_waiters.expire(now, flushed_end, |w| fx.push(acknowledge(&w, log_start)));
-        self.flushed_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, AckError::TimedOut)));
-        self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, AckError::TimedOut)));
+        self.silent_waiters.expire(now, flushed, |w| fx.push(acknowledge(&w, log_start)));
+        self.flushed_waiters.expire(now, flushed, |w| fx.push(refuse(&w, AckError::TimedOut)));
+        self.replicated_waiters.expire(now, flushed, |w| fx.push(refuse(&w, AckError::TimedOut)));
         self.reevaluate(now, fx);
     }
 
@@ -376,9 +391,13 @@ impl Leader {
     /// `ack_timeout` from now. Once a follower has taken longer than `ack_timeout` to acknowledge, new acks=-1 produces
     /// are refused.
     pub fn on_tick_without_controller(&mut self, now: Monotonic, ack_timeout: Duration, fx: &mut Effects) {
-        let flushed_end = self.offsets.flushed_end().0;
+        // A deserted leader takes no more acks=-1 batches, so those that it gives up on cannot pile up.
+        if self.is_deserted {
+            self.replicated_waiters.stop_waiting_for_flush();
+        }
+        let flushed = self.note_flush_progress(now);
         let too_few = AckError::NotEnoughReplicasAfterAppend;
-        self.replicated_waiters.expire(now, flushed_end, |w| fx.push(refuse(&w, too_few)));
+        self.replicated_waiters.expire(now, flushed, |w| fx.push(refuse(&w, too_few)));
         self.replicated_waiters.hurry(now.after(ack_timeout));
         self.ack_timeout = Some(ack_timeout);
         self.isr.on_deaf(now);
@@ -410,22 +429,21 @@ impl Leader {
         self.watches.remove(&ticket);
     }
 
-    /// Whether a produce has timed out while its batch is still not flushed here.
+    /// Whether a produce has given up on a stalled flush, and its batch is still not flushed.
     pub fn is_flush_overdue(&self) -> bool {
-        self.waiters().iter().any(|waiters| waiters.expired_end_offset() > self.offsets.flushed_end().0)
+        self.waiters().iter().any(|waiters| waiters.overdue_end_offset() > self.offsets.flushed_end().0)
     }
 
     fn waiters(&self) -> [&ProduceWaiters; 3] {
         [&self.silent_waiters, &self.flushed_waiters, &self.replicated_waiters]
     }
 
-    /// Whether ticks are needed: a produce waits or has waited in vain, a replica lags or is awaited, or the leader has
-    /// not noticed yet that a controller is known again.
+    /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
+    /// a controller is known again.
     pub fn needs_tick(&self) -> bool {
         self.ack_timeout.is_some()
             || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
             || self.waiters().iter().any(|waiters| !waiters.is_empty())
-            || self.is_flush_overdue()
             || self.isr.needs_tick(self.offsets.log_end().0)
     }
 

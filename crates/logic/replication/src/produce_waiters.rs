@@ -6,6 +6,7 @@
 //! *Why* no timer per request: the shard checks all deadlines together, and only while a produce waits.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use model::Monotonic;
 
@@ -37,14 +38,25 @@ pub struct Waiter {
     pub log_append_time_ms: Option<i64>,
     /// When to stop waiting for other replicas, once this broker has flushed the batch.
     pub deadline: Monotonic,
-    /// When to stop waiting for this broker's own flush; not earlier than `deadline`.
-    pub flush_deadline: Monotonic,
+    /// An unflushed batch waits beyond `deadline`, until its log has flushed nothing for this long. A request that ends
+    /// before its flush gives its memory back to the budget, although the broker still holds its batch.
+    pub flush_patience: Duration,
+}
+
+/// How far the leader's own log is flushed, and since when the next flush is awaited.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FlushProgress {
+    pub(crate) end_offset: i64,
+    pub(crate) since: Monotonic,
 }
 
 impl Waiter {
-    /// The deadline that applies while this broker's log is flushed up to `flushed_end`.
-    fn deadline_at(&self, flushed_end: i64) -> Monotonic {
-        if self.end_offset <= flushed_end { self.deadline } else { self.flush_deadline }
+    fn expires_at(&self, flushed: FlushProgress) -> Monotonic {
+        if self.end_offset <= flushed.end_offset {
+            self.deadline
+        } else {
+            self.deadline.max(flushed.since.after(self.flush_patience))
+        }
     }
 }
 
@@ -55,14 +67,13 @@ pub(crate) struct ProduceWaiters {
     /// A lower bound of all deadlines. It may be earlier than necessary: the waiter that set it may have been released
     /// since, or may still be waiting for the local flush.
     earliest_deadline: Option<Monotonic>,
-    /// The highest end offset of a waiter that has expired.
-    expired_end_offset: i64,
+    /// The highest end offset of a waiter that has expired in spite of its patience.
+    overdue_end_offset: i64,
 }
 
 impl ProduceWaiters {
     /// Parks a waiter in offset order. A duplicate waits at the original batch's offset, before newer batches.
     pub(crate) fn park(&mut self, waiter: Waiter) {
-        debug_assert!(waiter.deadline <= waiter.flush_deadline, "`earliest_deadline` ignores flush deadlines");
         let at = self.queue.iter().rposition(|w| w.end_offset <= waiter.end_offset).map_or(0, |at| at + 1);
         self.queue.insert(at, waiter);
         self.earliest_deadline = Some(self.earliest_deadline.map_or(waiter.deadline, |d| d.min(waiter.deadline)));
@@ -78,16 +89,17 @@ impl ProduceWaiters {
         }
     }
 
-    /// Removes every waiter whose deadline has passed. `flushed_end`, the local log's flushed end offset, determines
-    /// which of a waiter's two deadlines applies.
-    pub(crate) fn expire(&mut self, now: Monotonic, flushed_end: i64, mut each: impl FnMut(Waiter)) {
+    /// Removes every waiter whose time is up.
+    pub(crate) fn expire(&mut self, now: Monotonic, flushed: FlushProgress, mut each: impl FnMut(Waiter)) {
         if self.earliest_deadline.is_none_or(|deadline| now < deadline) {
             return;
         }
         self.queue.retain(|w| {
-            let expired = w.deadline_at(flushed_end) <= now;
+            let expired = w.expires_at(flushed) <= now;
+            if expired && !w.flush_patience.is_zero() {
+                self.overdue_end_offset = self.overdue_end_offset.max(w.end_offset);
+            }
             if expired {
-                self.expired_end_offset = self.expired_end_offset.max(w.end_offset);
                 each(*w);
             }
             !expired
@@ -95,13 +107,17 @@ impl ProduceWaiters {
         self.earliest_deadline = self.queue.iter().map(|w| w.deadline).min();
     }
 
-    /// Caps every waiter's deadlines at `deadline`.
+    /// Caps every waiter's deadline at `deadline`.
     pub(crate) fn hurry(&mut self, deadline: Monotonic) {
         for waiter in &mut self.queue {
             waiter.deadline = waiter.deadline.min(deadline);
-            waiter.flush_deadline = waiter.flush_deadline.min(deadline);
         }
         self.earliest_deadline = self.queue.iter().map(|w| w.deadline).min();
+    }
+
+    /// Lets the waiters expire at their deadlines, even if their batches are not flushed.
+    pub(crate) fn stop_waiting_for_flush(&mut self) {
+        self.queue.iter_mut().for_each(|waiter| waiter.flush_patience = Duration::ZERO);
     }
 
     pub(crate) fn drain(&mut self, each: impl FnMut(Waiter)) {
@@ -109,8 +125,8 @@ impl ProduceWaiters {
         self.queue.drain(..).for_each(each);
     }
 
-    pub(crate) fn expired_end_offset(&self) -> i64 {
-        self.expired_end_offset
+    pub(crate) fn overdue_end_offset(&self) -> i64 {
+        self.overdue_end_offset
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -122,7 +138,7 @@ impl ProduceWaiters {
 mod tests {
     use super::*;
 
-    /// A waiter with `flush_deadline` 100.
+    /// A waiter that gives an unflushed batch until the time 100.
     fn waiter(ticket: u64, end_offset: i64, deadline: u64) -> Waiter {
         Waiter {
             ticket: ProduceTicket(ticket),
@@ -130,13 +146,14 @@ mod tests {
             end_offset,
             log_append_time_ms: None,
             deadline: Monotonic(deadline),
-            flush_deadline: Monotonic(100),
+            flush_patience: Duration::from_nanos(100),
         }
     }
 
     fn expired(waiters: &mut ProduceWaiters, now: u64, flushed_end: i64) -> Vec<u64> {
         let mut out = Vec::new();
-        waiters.expire(Monotonic(now), flushed_end, |w| out.push(w.ticket.0));
+        let flushed = FlushProgress { end_offset: flushed_end, since: Monotonic(0) };
+        waiters.expire(Monotonic(now), flushed, |w| out.push(w.ticket.0));
         out
     }
 
@@ -196,6 +213,9 @@ mod tests {
         waiters.park(waiter(3, 30, 30));
         waiters.hurry(Monotonic(40));
         assert_eq!(expired(&mut waiters, 30, 20), [2]);
-        assert_eq!(expired(&mut waiters, 40, 20), [1, 3]);
+        assert_eq!(expired(&mut waiters, 40, 20), [1]);
+        waiters.stop_waiting_for_flush();
+        assert_eq!(expired(&mut waiters, 40, 20), [3]);
+        assert_eq!(waiters.overdue_end_offset(), 20);
     }
 }

@@ -9,7 +9,7 @@ use super::replication::with_a_lone_leader;
 use crate::client::rpc::{self, PRODUCE_VERSION};
 use crate::script::{ALL, Cluster, LEADER, TOPIC};
 use crate::wire::Wire;
-use crate::world::{MS, SECOND};
+use crate::world::{Crash, MS, SECOND};
 
 const VALUE_BYTES: usize = 200_000;
 /// Each unknown partition adds an error message, so this many make a response larger than the socket's buffers.
@@ -67,20 +67,44 @@ fn a_batch_without_acks_closes_no_connection_if_its_leader_moves_before_the_flus
     cluster.run(async move |_| wire.ask(&ApiVersionsRequest::default(), 0).await.expect("it is open"));
 }
 
-/// The batches of requests that have timed out count against no budget, so no more must be added to them.
 #[test]
-fn a_disk_takes_no_batches_while_those_of_timed_out_requests_are_unflushed() {
+fn requests_outlast_their_timeout_while_a_slow_disk_makes_progress() {
     let mut cluster = Cluster::ready(1, &[1]);
-    cluster.create_topic(2, &[1], &[]);
-    (0..2).for_each(|partition| cluster.produce_batch(1, partition, 1));
-    // The disk takes 1 MB/s, so each flush ends in time, but the whole backlog takes 40 s.
+    cluster.create_topic(1, &[1], &[]);
+    cluster.produce_batch(1, 0, 1);
+    // The disk takes 1 MB/s, so the whole backlog takes 40 s.
     cluster.disk(1).set_queue_ns_per_kib(MS);
     let _wires = Vec::from_iter((0..200).map(|_| send(&mut cluster, LEADER, 0)));
-    cluster.pass(32 * SECOND);
-    assert_eq!(cluster.produce(1, 1, b"more", LEADER), Err(ResponseError::KafkaStorageError));
-    cluster.until("few late bytes are left", |it| it.produce(1, 1, b"more", LEADER).is_ok());
+    cluster.pass(34 * SECOND);
+    assert!(held_bytes(&cluster) >= 10 * VALUE_BYTES, "{}", held_bytes(&cluster));
+    assert_eq!(cluster.produce(1, 0, b"more", LEADER), Ok(201));
+}
+
+/// The batches of requests that have timed out count against no budget, so no more must be added to them.
+#[test]
+fn a_log_takes_no_batches_after_a_stall_until_those_of_timed_out_requests_are_flushed() {
+    let mut cluster = Cluster::ready(1, &[1]);
+    cluster.create_topic(1, &[1], &[]);
+    cluster.produce_batch(1, 0, 1);
+    cluster.disk(1).set_queue_ns_per_kib(MS);
+    cluster.disk(1).stall_until(cluster.now_ns() + 35 * SECOND);
+    let _wires = Vec::from_iter((0..100).map(|_| send(&mut cluster, LEADER, 0)));
+    cluster.pass(40 * SECOND);
+    assert_eq!(held_bytes(&cluster), 0);
     assert_eq!(cluster.produce(1, 0, b"more", LEADER), Err(ResponseError::KafkaStorageError));
-    cluster.until("the late log has caught up", |it| it.produce(1, 0, b"more", LEADER) == Ok(201));
+    cluster.until("the log has caught up", |it| it.produce(1, 0, b"more", LEADER) == Ok(101));
+}
+
+/// Without a controller, acks=-1 gives up on the followers after a second, but must not give up on the leader's disk.
+#[test]
+fn a_request_outlasts_a_slow_flush_without_a_controller() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    cluster.create_topic(1, &[1], &[]);
+    cluster.produce_batch(1, 0, 1);
+    [2, 3].into_iter().for_each(|broker| cluster.crash(broker, Crash::Kill));
+    cluster.pass(5 * SECOND);
+    cluster.disk(1).stall_until(cluster.now_ns() + 3 * SECOND);
+    assert_eq!(cluster.produce(1, 0, b"slow", ALL), Ok(1));
 }
 
 /// Otherwise, clients that never read would fill the broker's memory.

@@ -80,9 +80,6 @@ impl Leaders {
                     true => leading.leader.on_tick(now, effects),
                     false => leading.leader.on_tick_without_controller(now, controller_timeout, effects),
                 }
-                if leading.leader.is_flush_overdue() {
-                    replica.dir.on_flush_overdue(now, replica.log.unflushed_bytes());
-                }
                 leading.on_moved(replica.id);
                 true
             })

@@ -37,8 +37,6 @@ impl fmt::Display for Trouble {
 pub(super) struct DiskHealth {
     full: Failing,
     unreadable: Failing,
-    /// The last tick at which a log's flush was overdue, and the unflushed bytes of all such logs.
-    overdue_bytes: Cell<(Monotonic, usize)>,
     /// The result of the last check.
     trouble: Cell<Option<Trouble>>,
     /// Logs whose last operation failed for lack of space or because the disk could not be read.
@@ -81,18 +79,6 @@ impl LogDir {
     /// A log could not be read.
     pub(crate) fn on_disk_unreadable(&self) {
         self.health.unreadable.note(self.cx.rt.now());
-    }
-
-    /// A log has a batch that is unflushed although its produce has timed out. Every such log reports its
-    /// `unflushed_bytes` at each tick of the leaders.
-    pub(crate) fn on_flush_overdue(&self, tick: Monotonic, unflushed_bytes: usize) {
-        let (counted_at, bytes) = self.health.overdue_bytes.get();
-        self.health.overdue_bytes.set((tick, unflushed_bytes + if counted_at == tick { bytes } else { 0 }));
-    }
-
-    pub(crate) fn has_too_much_overdue(&self, now: Monotonic) -> bool {
-        let (counted_at, bytes) = self.health.overdue_bytes.get();
-        bytes > limits::OVERDUE_BYTES_MAX && now.since(counted_at) < 2 * limits::ISR_CHECK_INTERVAL
     }
 
     /// A log's operation has failed, and will be retried.

@@ -40,7 +40,7 @@ use pending::PendingCalls;
 use refusals::RecentRefusals;
 use sequence::{Decision, QuestionBeforeAppend, StoredBatchMatch};
 
-/// How long a produce waits for this broker's own disk, even if its request's timeout is shorter. An error would make
+/// How long a produce waits for the next flush of its log, even if its request's timeout is shorter. An error would make
 /// the client send the records again, although a slow flush still makes them durable. A disk that hangs for longer than
 /// this may never answer.
 const FLUSH_WAIT: Duration = Duration::from_secs(30);
@@ -220,8 +220,8 @@ impl Produces {
         let Range { start: base_offset, end: end_offset } = offsets;
         let log_append_time_ms = part.header.is_log_append_time().then_some(time_ms);
         let leader = replica.role.leader_mut().expect("only a leader's log is appended to here");
-        let flush_deadline = now.after(FLUSH_WAIT).max(deadline);
-        let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
+        let waiter =
+            Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_patience: FLUSH_WAIT };
         leader.on_waiter(acks, waiter, effects);
         Ok(None)
     }
@@ -237,7 +237,7 @@ impl Produces {
         }
         leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas)?;
         // Requests that time out release their memory budget, but their batches stay in memory until they are written.
-        if leader.is_flush_overdue() || replica.dir.has_too_much_overdue(now) {
+        if leader.is_flush_overdue() {
             return Err(ProduceError::Storage);
         }
         Ok(())

@@ -25,7 +25,7 @@ use crate::*;
 
 const BROKER_EPOCH: BrokerEpoch = BrokerEpoch(7);
 const REPLICAS: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
-/// How much later `flush_deadline` is than `deadline`.
+/// For how long a log may flush nothing before its waiters expire.
 const FLUSH_PATIENCE: u64 = 40;
 
 #[derive(Clone, Debug)]
@@ -73,6 +73,8 @@ struct Model {
     in_sync: [bool; 2],
     min: usize,
     now: u64,
+    /// Since when the log awaits its next flush. `None` from a flush until the next tick.
+    stalled_since: Option<u64>,
     batches: Vec<(i64, i64)>,
     waiting: BTreeMap<u64, (Acks, i64, i64, u64)>,
     parked: BTreeSet<u64>,
@@ -162,6 +164,7 @@ impl Run {
             high: 0,
             flushed: 0,
             end: 0,
+            stalled_since: Some(0),
             acked: [0; 2],
             in_sync: [true; 2],
             min: 2,
@@ -210,7 +213,7 @@ impl Run {
             end_offset,
             log_append_time_ms: None,
             deadline: Monotonic(deadline),
-            flush_deadline: Monotonic(deadline + FLUSH_PATIENCE),
+            flush_patience: Duration::from_nanos(FLUSH_PATIENCE),
         };
         self.leader.on_waiter(acks, waiter, fx);
         self.model.waiting.insert(ticket, (acks, base_offset, end_offset, deadline));
@@ -226,6 +229,9 @@ impl Run {
             Input::Produce { acks, records, patience } => {
                 assert!(acks != Acks::All || self.model.is_enough());
                 let batch = (self.model.end, self.model.end + records);
+                if self.model.flushed == self.model.end {
+                    self.model.stalled_since = Some(self.model.now);
+                }
                 self.model.end = batch.1;
                 self.model.batches.push(batch);
                 self.leader.on_appended(LogEndOffset(batch.1), Monotonic(self.model.now));
@@ -237,7 +243,10 @@ impl Run {
                 }
             }
             Input::Flush { some } => {
-                self.model.flushed = (self.model.flushed + some).min(self.model.end);
+                let flushed = (self.model.flushed + some).min(self.model.end);
+                if std::mem::replace(&mut self.model.flushed, flushed) != flushed {
+                    self.model.stalled_since = None;
+                }
                 self.leader.on_flushed(FlushedEndOffset(self.model.flushed), &mut fx);
             }
             Input::Ack { other, some } => {
@@ -266,8 +275,9 @@ impl Run {
             Input::Time(passed) => {
                 self.model.now += passed;
                 let (now, flushed) = (self.model.now, self.model.flushed);
+                let has_stalled = *self.model.stalled_since.get_or_insert(now) + FLUSH_PATIENCE <= now;
                 self.model.waiting.retain(|ticket, (acks, base, end_offset, deadline)| {
-                    let is_late = *deadline + if *end_offset <= flushed { 0 } else { FLUSH_PATIENCE } <= now;
+                    let is_late = *deadline <= now && (*end_offset <= flushed || has_stalled);
                     if is_late {
                         expected.answers.insert(*ticket, given_up(*acks, *base, AckError::TimedOut));
                     }

@@ -68,11 +68,8 @@ impl Replicas {
     ) -> impl Future<Output = Result<(), ProduceError>> + use<> {
         let now = self.cx.rt.now();
         let (caller, reply) = Caller::here::<ShardProduce>();
-        let flush_deadline = if purpose == ReplicationWaitPurpose::ShowEarlierWrites {
-            deadline
-        } else {
-            now.after(FLUSH_WAIT).max(deadline)
-        };
+        let flush_patience =
+            if purpose == ReplicationWaitPurpose::ShowEarlierWrites { Duration::ZERO } else { FLUSH_WAIT };
         let expects_next_batch = purpose == ReplicationWaitPurpose::AckWriteInSeries;
         let ticket = self.produces.pending.insert_replication_wait(caller, now, expects_next_batch);
         self.update(|table, effects| {
@@ -82,7 +79,7 @@ impl Replicas {
             };
             let base_offset = end_offset - 1;
             let log_append_time_ms = None;
-            let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
+            let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_patience };
             leader.on_waiter(Acks::All, waiter, effects);
             if expects_next_batch {
                 dir.cycles.on_produce();

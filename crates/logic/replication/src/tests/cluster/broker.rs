@@ -170,9 +170,9 @@ impl Broker {
             leader.on_appended(LogEndOffset(offset + 1), now);
             self.waiting.insert(number, Waiting { all, offset });
             let (ticket, deadline) = (ProduceTicket(number), now.after(Duration::from_millis(3 * LAG_MS)));
-            let (base_offset, end_offset, flush_deadline) = (offset, offset + 1, deadline);
+            let (base_offset, end_offset, flush_patience) = (offset, offset + 1, Duration::ZERO);
             let log_append_time_ms = None;
-            let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
+            let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_patience };
             leader.on_waiter(acks, waiter, &mut fx);
         }
         fx

@@ -5,7 +5,7 @@
 //! > lead 5 replicas=1,2,3 isr=1,2 min=2 start=0 high=3 flushed=5 end=5 epochs=0:0,3:2 lag=10000 records=100
 //! > lead 5 replicas=1,2,3 isr=1 elr=2 probation=2000     waits that long for fenced brokers
 //! > produce 7 acks=-1 records=2 deadline=100       ticket 7 waits for other replicas until 100
-//! > produce 8 acks=1 deadline=100 flush_by=30000   ticket 8 waits for the leader's own flush until 30000
+//! > produce 8 acks=1 deadline=100 stall=30000      ticket 8 waits for the leader's own flush, unless that stalls for 30000
 //! > again 8 acks=-1 3..5                           ticket 8 is a duplicate of records that were appended before
 //! > open 2 end=3 epoch=4 session=1 incarnation=1 leader_epoch=5 [objects]
 //! > ack 2 7 session=1 incarnation=1 leader_epoch=5   options default to the current values; opens a session first
@@ -205,10 +205,10 @@ impl Stage {
             return format!("ticket {}: {error:?}\n", input.word(0));
         }
         let deadline = ms(input.value("deadline").unwrap_or(1_000_000_000));
-        let flush_deadline = input.value("flush_by").map_or(deadline, ms);
+        let flush_patience = Duration::from_millis(input.value("stall").unwrap_or(0) as u64);
         let ticket = ProduceTicket(input.number(0) as u64);
         let log_append_time_ms = None;
-        let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_deadline };
+        let waiter = Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_patience };
         leader.on_waiter(acks(input), waiter, fx);
         String::new()
     }
