@@ -21,9 +21,9 @@ use model::{
 use crate::isr::{Assignment, Isr, ReplicaStatus};
 use crate::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use crate::probation::Probation;
-use crate::produce_waiters::{Acks, FlushProgress, ProduceWaiters, Waiter};
+use crate::produce_waiters::{Acks, ProduceWaiters, Waiter};
 use crate::replica::{LagLimits, ReplicationSession};
-use crate::{AckError, Acknowledged, Effect, Effects, WatchTicket, divergence};
+use crate::{AckError, Effect, Effects, WatchTicket, divergence};
 
 /// Fewer replicas are in sync than `min.insync.replicas`: nothing was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,12 +66,7 @@ pub struct Leader {
     isr: Isr,
     /// Boxed, because few leaders have one.
     probation: Option<Box<Probation>>,
-    /// Produces with acks=0. Their wait never ends with an error, which would close the producer's connection.
-    silent_waiters: ProduceWaiters,
-    flushed_waiters: ProduceWaiters,
-    replicated_waiters: ProduceWaiters,
-    /// As of the last tick, or of the first append after all was flushed.
-    flush_progress: FlushProgress,
+    waiters: ProduceWaiters,
     watches: BTreeSet<WatchTicket>,
     /// Where the partition begins, if it has records in the store.
     tier_start: Option<LogStartOffset>,
@@ -106,10 +101,7 @@ impl Leader {
             offsets,
             isr: Isr::new(broker, assignment, offsets.log_start(), min_insync, lag_limits, injected, now),
             probation,
-            silent_waiters: ProduceWaiters::default(),
-            flushed_waiters: ProduceWaiters::default(),
-            replicated_waiters: ProduceWaiters::default(),
-            flush_progress: FlushProgress { end_offset: offsets.flushed_end().0, since: now },
+            waiters: ProduceWaiters::new(offsets.flushed_end(), now),
             tier_start: None,
             watches: BTreeSet::new(),
             ack_timeout: None,
@@ -184,7 +176,7 @@ impl Leader {
     pub fn on_appended(&mut self, end: LogEndOffset, now: Monotonic) {
         let log_end = self.offsets.log_end().0;
         if log_end == self.offsets.flushed_end().0 {
-            self.flush_progress = FlushProgress { end_offset: log_end, since: now };
+            self.waiters.await_flush_after(self.offsets.flushed_end(), now);
         }
         self.isr.on_append(log_end, end.0, now);
         self.offsets.append_to(end);
@@ -193,23 +185,20 @@ impl Leader {
     /// Registers a produce request that waits for its batch to reach the `acks` level. The batch was appended just now,
     /// or earlier if it is a duplicate. If it has reached that level already, the request is answered immediately.
     pub fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
-        let (queue, reached) = match acks {
-            Acks::None => (&mut self.silent_waiters, self.offsets.flushed_end().0),
-            Acks::Leader => (&mut self.flushed_waiters, self.offsets.flushed_end().0),
-            Acks::All => (&mut self.replicated_waiters, self.offsets.high_watermark().0),
+        let reached = match acks {
+            Acks::None | Acks::Leader => self.offsets.flushed_end().0,
+            Acks::All => self.offsets.high_watermark().0,
         };
         if waiter.end_offset <= reached {
-            fx.push(acknowledge(&waiter, self.client_start()));
+            fx.push(waiter.acknowledge(self.client_start()));
         } else {
-            queue.park(waiter);
+            self.waiters.park(acks, waiter);
         }
     }
 
     pub fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
         self.offsets.flush_to(end);
-        let log_start = self.client_start();
-        self.silent_waiters.release(end.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
-        self.flushed_waiters.release(end.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
+        self.waiters.on_flushed(end, self.client_start(), fx);
         self.advance_high_watermark(fx);
     }
 
@@ -369,20 +358,8 @@ impl Leader {
         self.expire(now, fx);
     }
 
-    fn note_flush_progress(&mut self, now: Monotonic) -> FlushProgress {
-        let end_offset = self.offsets.flushed_end().0;
-        if end_offset != self.flush_progress.end_offset {
-            self.flush_progress = FlushProgress { end_offset, since: now };
-        }
-        self.flush_progress
-    }
-
     fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
-        let flushed = self.note_flush_progress(now);
-        let log_start = self.client_start();
-        self.silent_waiters.expire(now, flushed, |w| fx.push(acknowledge(&w, log_start)));
-        self.flushed_waiters.expire(now, flushed, |w| fx.push(refuse(&w, AckError::TimedOut)));
-        self.replicated_waiters.expire(now, flushed, |w| fx.push(refuse(&w, AckError::TimedOut)));
+        self.waiters.expire(now, self.offsets.flushed_end(), self.client_start(), fx);
         self.reevaluate(now, fx);
     }
 
@@ -393,12 +370,9 @@ impl Leader {
     pub fn on_tick_without_controller(&mut self, now: Monotonic, ack_timeout: Duration, fx: &mut Effects) {
         // A deserted leader takes no more acks=-1 batches, so those that it gives up on cannot pile up.
         if self.is_deserted {
-            self.replicated_waiters.stop_waiting_for_flush();
+            self.waiters.end_patience_of_acks_all();
         }
-        let flushed = self.note_flush_progress(now);
-        let too_few = AckError::NotEnoughReplicasAfterAppend;
-        self.replicated_waiters.expire(now, flushed, |w| fx.push(refuse(&w, too_few)));
-        self.replicated_waiters.hurry(now.after(ack_timeout));
+        self.waiters.hurry_acks_all(now, self.offsets.flushed_end(), ack_timeout, fx);
         self.ack_timeout = Some(ack_timeout);
         self.isr.on_deaf(now);
         self.look_for_replicas(now);
@@ -413,10 +387,7 @@ impl Leader {
     /// The leadership ended, or the disk is full: refuses all waiting produces with `reason`, and wakes all waiting
     /// fetches.
     pub fn on_resigned(&mut self, reason: AckError, fx: &mut Effects) {
-        let log_start = self.client_start();
-        self.silent_waiters.drain(|w| fx.push(acknowledge(&w, log_start)));
-        self.flushed_waiters.drain(|w| fx.push(refuse(&w, reason)));
-        self.replicated_waiters.drain(|w| fx.push(refuse(&w, reason)));
+        self.waiters.abandon(reason, self.client_start(), fx);
         self.wake_watches(fx);
     }
 
@@ -431,11 +402,7 @@ impl Leader {
 
     /// Whether a produce has given up on a stalled flush, and its batch is still not flushed.
     pub fn is_flush_overdue(&self) -> bool {
-        self.waiters().iter().any(|waiters| waiters.overdue_end_offset() > self.offsets.flushed_end().0)
-    }
-
-    fn waiters(&self) -> [&ProduceWaiters; 3] {
-        [&self.silent_waiters, &self.flushed_waiters, &self.replicated_waiters]
+        self.waiters.is_flush_overdue(self.offsets.flushed_end())
     }
 
     /// Whether ticks are needed: a produce waits, a replica lags or is awaited, or the leader has not noticed yet that
@@ -443,7 +410,7 @@ impl Leader {
     pub fn needs_tick(&self) -> bool {
         self.ack_timeout.is_some()
             || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
-            || self.waiters().iter().any(|waiters| !waiters.is_empty())
+            || !self.waiters.is_empty()
             || self.isr.needs_tick(self.offsets.log_end().0)
     }
 
@@ -472,7 +439,7 @@ impl Leader {
 
     fn refuse_if_too_few(&mut self, fx: &mut Effects) {
         if !self.isr.is_enough() {
-            self.replicated_waiters.drain(|w| fx.push(refuse(&w, AckError::NotEnoughReplicasAfterAppend)));
+            self.waiters.refuse_acks_all(AckError::NotEnoughReplicasAfterAppend, fx);
         }
     }
 
@@ -481,19 +448,8 @@ impl Leader {
             return;
         };
         if self.offsets.raise_high_watermark(target) {
-            let log_start = self.client_start();
-            self.replicated_waiters.release(target.0, |waiter| fx.push(acknowledge(&waiter, log_start)));
+            self.waiters.on_replicated(target, self.client_start(), fx);
             self.wake_watches(fx);
         }
     }
-}
-
-fn acknowledge(waiter: &Waiter, log_start: LogStartOffset) -> Effect {
-    let Waiter { base_offset, log_append_time_ms, .. } = *waiter;
-    let acknowledged = Acknowledged { base_offset, log_start_offset: log_start.0, log_append_time_ms };
-    Effect::Answer { ticket: waiter.ticket, outcome: Ok(acknowledged) }
-}
-
-fn refuse(waiter: &Waiter, reason: AckError) -> Effect {
-    Effect::Answer { ticket: waiter.ticket, outcome: Err(reason) }
 }

@@ -1,14 +1,18 @@
-//! Queues of produce requests that are appended but not answered yet. Each acks level has its own queue, so that an
-//! acks=1 produce never waits behind a blocked acks=-1 one.
+//! Produce requests that are appended but not answered yet, and their answers. Each acks level has its own queue, so
+//! that an acks=1 produce never waits behind a blocked acks=-1 one.
 //!
 //! *Which core*: the leader's shard.
-//! *Invariants*: each queue is ordered by end offset; [`ProduceWaiters::release`] takes a prefix.
-//! *Why* no timer per request: the shard checks all deadlines together, and only while a produce waits.
+//! *Invariants*: the wait of an acks=0 produce never ends with an error, which would close the producer's connection.
 
-use std::collections::VecDeque;
+mod queue;
+
 use std::time::Duration;
 
 use model::Monotonic;
+
+use crate::offsets::{FlushedEndOffset, HighWatermark, LogStartOffset};
+use crate::{AckError, Acknowledged, Effect, Effects};
+use queue::{FlushProgress, Queue};
 
 /// Identifies a waiting produce within its shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,179 +47,120 @@ pub struct Waiter {
     pub flush_patience: Duration,
 }
 
-/// How far the leader's own log is flushed, and since when the next flush is awaited.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FlushProgress {
-    pub(crate) end_offset: i64,
-    pub(crate) since: Monotonic,
-}
-
 impl Waiter {
-    fn expires_at(&self, flushed: FlushProgress) -> Monotonic {
-        if self.end_offset <= flushed.end_offset {
-            self.deadline
-        } else {
-            self.deadline.max(flushed.since.after(self.flush_patience))
-        }
+    pub(crate) fn acknowledge(&self, log_start: LogStartOffset) -> Effect {
+        let Waiter { ticket, base_offset, log_append_time_ms, .. } = *self;
+        let acknowledged = Acknowledged { base_offset, log_start_offset: log_start.0, log_append_time_ms };
+        Effect::Answer { ticket, outcome: Ok(acknowledged) }
+    }
+
+    fn refuse(&self, reason: AckError) -> Effect {
+        Effect::Answer { ticket: self.ticket, outcome: Err(reason) }
     }
 }
 
-/// The waiters of one acks level.
-#[derive(Debug, Default)]
+/// The produces that wait in one leadership. A method's `log_start` is the log start offset that producers are told.
+#[derive(Debug)]
 pub(crate) struct ProduceWaiters {
-    queue: VecDeque<Waiter>,
-    /// A lower bound of all deadlines. It may be earlier than necessary: the waiter that set it may have been released
-    /// since, or may still be waiting for the local flush.
-    earliest_deadline: Option<Monotonic>,
-    /// The highest end offset of a waiter that has expired in spite of its patience.
-    overdue_end_offset: i64,
+    acks_none: Queue,
+    acks_leader: Queue,
+    acks_all: Queue,
+    /// As of the last tick, or of the first append after all was flushed.
+    flush_progress: FlushProgress,
 }
 
 impl ProduceWaiters {
-    /// Parks a waiter in offset order. A duplicate waits at the original batch's offset, before newer batches.
-    pub(crate) fn park(&mut self, waiter: Waiter) {
-        let at = self.queue.iter().rposition(|w| w.end_offset <= waiter.end_offset).map_or(0, |at| at + 1);
-        self.queue.insert(at, waiter);
-        self.earliest_deadline = Some(self.earliest_deadline.map_or(waiter.deadline, |d| d.min(waiter.deadline)));
-    }
-
-    /// Takes out every waiter whose records end at or before `reached`, in offset order.
-    pub(crate) fn release(&mut self, reached: i64, mut each: impl FnMut(Waiter)) {
-        while self.queue.front().is_some_and(|w| w.end_offset <= reached) {
-            self.queue.pop_front().into_iter().for_each(&mut each);
-        }
-        if self.queue.is_empty() {
-            self.earliest_deadline = None;
+    pub(crate) fn new(flushed: FlushedEndOffset, now: Monotonic) -> ProduceWaiters {
+        ProduceWaiters {
+            acks_none: Queue::default(),
+            acks_leader: Queue::default(),
+            acks_all: Queue::default(),
+            flush_progress: FlushProgress { end_offset: flushed.0, since: now },
         }
     }
 
-    /// Removes every waiter whose time is up.
-    pub(crate) fn expire(&mut self, now: Monotonic, flushed: FlushProgress, mut each: impl FnMut(Waiter)) {
-        if self.earliest_deadline.is_none_or(|deadline| now < deadline) {
-            return;
+    pub(crate) fn park(&mut self, acks: Acks, waiter: Waiter) {
+        match acks {
+            Acks::None => self.acks_none.park(waiter),
+            Acks::Leader => self.acks_leader.park(waiter),
+            Acks::All => self.acks_all.park(waiter),
         }
-        self.queue.retain(|w| {
-            let expired = w.expires_at(flushed) <= now;
-            if expired && !w.flush_patience.is_zero() {
-                self.overdue_end_offset = self.overdue_end_offset.max(w.end_offset);
-            }
-            if expired {
-                each(*w);
-            }
-            !expired
-        });
-        self.earliest_deadline = self.queue.iter().map(|w| w.deadline).min();
     }
 
-    /// Caps every waiter's deadline at `deadline`.
-    pub(crate) fn hurry(&mut self, deadline: Monotonic) {
-        for waiter in &mut self.queue {
-            waiter.deadline = waiter.deadline.min(deadline);
-        }
-        self.earliest_deadline = self.queue.iter().map(|w| w.deadline).min();
+    /// The wait for the log's next flush begins now.
+    pub(crate) fn await_flush_after(&mut self, flushed: FlushedEndOffset, now: Monotonic) {
+        self.flush_progress = FlushProgress { end_offset: flushed.0, since: now };
     }
 
-    /// Lets the waiters expire at their deadlines, even if their batches are not flushed.
-    pub(crate) fn stop_waiting_for_flush(&mut self) {
-        self.queue.iter_mut().for_each(|waiter| waiter.flush_patience = Duration::ZERO);
+    pub(crate) fn on_flushed(&mut self, end: FlushedEndOffset, log_start: LogStartOffset, fx: &mut Effects) {
+        self.acks_none.release(end.0, |waiter| fx.push(waiter.acknowledge(log_start)));
+        self.acks_leader.release(end.0, |waiter| fx.push(waiter.acknowledge(log_start)));
     }
 
-    pub(crate) fn drain(&mut self, each: impl FnMut(Waiter)) {
-        self.earliest_deadline = None;
-        self.queue.drain(..).for_each(each);
+    pub(crate) fn on_replicated(&mut self, end: HighWatermark, log_start: LogStartOffset, fx: &mut Effects) {
+        self.acks_all.release(end.0, |waiter| fx.push(waiter.acknowledge(log_start)));
     }
 
-    pub(crate) fn overdue_end_offset(&self) -> i64 {
-        self.overdue_end_offset
+    /// Answers the produces whose time is up.
+    pub(crate) fn expire(
+        &mut self,
+        now: Monotonic,
+        flushed: FlushedEndOffset,
+        log_start: LogStartOffset,
+        fx: &mut Effects,
+    ) {
+        let progress = self.note_flush_progress(flushed, now);
+        self.acks_none.expire(now, progress, |waiter| fx.push(waiter.acknowledge(log_start)));
+        self.acks_leader.expire(now, progress, |waiter| fx.push(waiter.refuse(AckError::TimedOut)));
+        self.acks_all.expire(now, progress, |waiter| fx.push(waiter.refuse(AckError::TimedOut)));
+    }
+
+    /// Refuses the acks=-1 produces whose time is up for lack of replicas, and gives the others at most `ack_timeout`.
+    pub(crate) fn hurry_acks_all(
+        &mut self,
+        now: Monotonic,
+        flushed: FlushedEndOffset,
+        ack_timeout: Duration,
+        fx: &mut Effects,
+    ) {
+        let progress = self.note_flush_progress(flushed, now);
+        self.acks_all.expire(now, progress, |waiter| fx.push(waiter.refuse(AckError::NotEnoughReplicasAfterAppend)));
+        self.acks_all.hurry(now.after(ack_timeout));
+    }
+
+    /// Lets the acks=-1 produces expire at their deadlines, even if their batches are not flushed.
+    pub(crate) fn end_patience_of_acks_all(&mut self) {
+        self.acks_all.stop_waiting_for_flush();
+    }
+
+    pub(crate) fn refuse_acks_all(&mut self, reason: AckError, fx: &mut Effects) {
+        self.acks_all.drain(|waiter| fx.push(waiter.refuse(reason)));
+    }
+
+    /// Ends every wait. The produces that expect a response are refused with `reason`.
+    pub(crate) fn abandon(&mut self, reason: AckError, log_start: LogStartOffset, fx: &mut Effects) {
+        self.acks_none.drain(|waiter| fx.push(waiter.acknowledge(log_start)));
+        self.acks_leader.drain(|waiter| fx.push(waiter.refuse(reason)));
+        self.refuse_acks_all(reason, fx);
+    }
+
+    /// Whether a produce has given up on a stalled flush, and its batch is still not flushed.
+    pub(crate) fn is_flush_overdue(&self, flushed: FlushedEndOffset) -> bool {
+        self.queues().iter().any(|queue| queue.overdue_end_offset() > flushed.0)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.queues().iter().all(|queue| queue.is_empty())
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    fn queues(&self) -> [&Queue; 3] {
+        [&self.acks_none, &self.acks_leader, &self.acks_all]
+    }
 
-    /// A waiter that gives an unflushed batch until the time 100.
-    fn waiter(ticket: u64, end_offset: i64, deadline: u64) -> Waiter {
-        Waiter {
-            ticket: ProduceTicket(ticket),
-            base_offset: end_offset - 1,
-            end_offset,
-            log_append_time_ms: None,
-            deadline: Monotonic(deadline),
-            flush_patience: Duration::from_nanos(100),
+    fn note_flush_progress(&mut self, flushed: FlushedEndOffset, now: Monotonic) -> FlushProgress {
+        if flushed.0 != self.flush_progress.end_offset {
+            self.await_flush_after(flushed, now);
         }
-    }
-
-    fn expired(waiters: &mut ProduceWaiters, now: u64, flushed_end: i64) -> Vec<u64> {
-        let mut out = Vec::new();
-        let flushed = FlushProgress { end_offset: flushed_end, since: Monotonic(0) };
-        waiters.expire(Monotonic(now), flushed, |w| out.push(w.ticket.0));
-        out
-    }
-
-    fn released(waiters: &mut ProduceWaiters, reached: i64) -> Vec<u64> {
-        let mut out = Vec::new();
-        waiters.release(reached, |w| out.push(w.ticket.0));
-        out
-    }
-
-    #[test]
-    fn a_prefix_is_released_in_offset_order() {
-        let mut waiters = ProduceWaiters::default();
-        for (ticket, end) in [(1, 10), (2, 20), (3, 30)] {
-            waiters.park(waiter(ticket, end, 99));
-        }
-        assert!(released(&mut waiters, 9).is_empty());
-        assert_eq!(released(&mut waiters, 20), [1, 2]);
-        assert_eq!(released(&mut waiters, 30), [3]);
-        assert!(waiters.is_empty());
-    }
-
-    #[test]
-    fn a_duplicate_waits_at_its_original_offset() {
-        let mut waiters = ProduceWaiters::default();
-        waiters.park(waiter(1, 10, 99));
-        waiters.park(waiter(2, 20, 99));
-        waiters.park(waiter(3, 10, 99));
-        assert_eq!(released(&mut waiters, 10), [1, 3]);
-    }
-
-    #[test]
-    fn only_produces_past_their_deadline_expire() {
-        let mut waiters = ProduceWaiters::default();
-        waiters.park(waiter(1, 10, 50));
-        waiters.park(waiter(2, 20, 40));
-        assert!(expired(&mut waiters, 39, 20).is_empty());
-        assert_eq!(expired(&mut waiters, 45, 20), [2]);
-        assert_eq!(expired(&mut waiters, 50, 20), [1]);
-    }
-
-    #[test]
-    fn an_unflushed_batch_expires_only_at_the_longer_deadline() {
-        let mut waiters = ProduceWaiters::default();
-        waiters.park(waiter(1, 10, 0));
-        waiters.park(waiter(2, 20, 0));
-        waiters.park(waiter(3, 30, 0));
-        assert!(expired(&mut waiters, 99, 9).is_empty());
-        assert_eq!(expired(&mut waiters, 99, 10), [1]);
-        assert_eq!(expired(&mut waiters, 100, 10), [2, 3]);
-    }
-
-    #[test]
-    fn hurrying_shortens_deadlines_and_never_extends_them() {
-        let mut waiters = ProduceWaiters::default();
-        waiters.park(waiter(1, 10, 50));
-        waiters.park(waiter(2, 20, 30));
-        waiters.park(waiter(3, 30, 30));
-        waiters.hurry(Monotonic(40));
-        assert_eq!(expired(&mut waiters, 30, 20), [2]);
-        assert_eq!(expired(&mut waiters, 40, 20), [1]);
-        waiters.stop_waiting_for_flush();
-        assert_eq!(expired(&mut waiters, 40, 20), [3]);
-        assert_eq!(waiters.overdue_end_offset(), 20);
+        self.flush_progress
     }
 }
