@@ -230,13 +230,8 @@ impl Pending {
             }
             self.calls.pop();
         }
-        if let Some(close) = self.close.take() {
-            return Poll::Ready(Err(*close));
-        }
         let Some(mut draft) = self.draft.take().filter(|_| self.acks != Acks::None) else {
-            return Poll::Ready(self.errors.first().map_or(Ok(EncodedResponse::default()), |((_, id), error)| {
-                Err(Close::RefusedWithoutAcks(format!("{}: {error}", self.broker.shard.cx.name_of(*id))))
-            }));
+            return Poll::Ready(self.take_close_reason().map_or(Ok(EncodedResponse::default()), Err));
         };
         let endpoints = if self.errors.is_empty() { Vec::new() } else { self.describe_errors(&mut draft) };
         draft.error_codes().for_each(|code| self.broker.metrics.error(code));
@@ -247,6 +242,14 @@ impl Pending {
             close_after,
             is_backlog: false,
         }))
+    }
+
+    /// A producer with acks=0 learns of a refused batch only by the end of its connection.
+    fn take_close_reason(&mut self) -> Option<Close> {
+        self.close.take().map(|close| *close).or_else(|| {
+            let ((_, id), error) = self.errors.first()?;
+            Some(Close::RefusedWithoutAcks(format!("{}: {error}", self.broker.shard.cx.name_of(*id))))
+        })
     }
 
     /// Whether to close the connection after the response. True if a batch failed for lack of replicas while no
