@@ -15,6 +15,14 @@ const VALUE_BYTES: usize = 200_000;
 /// Each unknown partition adds an error message, so this many make a response larger than the socket's buffers.
 const MANY: i32 = 20_000;
 
+/// A cluster whose brokers have these numbers of `shards`. Broker 1 leads partition 0, and has flushed one record.
+fn with_one_record(shards: &[usize], replicas: &[i32]) -> Cluster {
+    let mut cluster = Cluster::ready(1, shards);
+    cluster.create_topic(1, replicas, &[]);
+    cluster.produce_batch(1, 0, 1);
+    cluster
+}
+
 /// Sends broker 1 a batch for partition 0, together with partitions that do not exist. Reads no response.
 fn send(cluster: &mut Cluster, acks: i16, unknown_partitions: i32) -> Wire {
     let batch = BatchBuilder::new(0).with(NewRecord::value(&vec![7; VALUE_BYTES])).build();
@@ -41,9 +49,7 @@ fn held_bytes(cluster: &Cluster) -> usize {
 #[test]
 fn a_batch_without_acks_counts_until_it_is_flushed_even_if_the_rest_of_its_request_is_refused() {
     for unknown_partitions in [0, 1] {
-        let mut cluster = Cluster::ready(1, &[1]);
-        cluster.create_topic(1, &[1], &[]);
-        cluster.produce_batch(1, 0, 1);
+        let mut cluster = with_one_record(&[1], &[1]);
         cluster.disk(1).stall_until(cluster.now_ns() + 4 * SECOND);
         let _wire = send(&mut cluster, 0, unknown_partitions);
         cluster.pass(3 * SECOND);
@@ -56,9 +62,7 @@ fn a_batch_without_acks_counts_until_it_is_flushed_even_if_the_rest_of_its_reque
 /// A closed connection would lose the producer's records for other partitions.
 #[test]
 fn a_batch_without_acks_closes_no_connection_if_its_leader_moves_before_the_flush() {
-    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
-    cluster.create_topic(1, &[1, 2], &[]);
-    cluster.produce_batch(1, 0, 1);
+    let mut cluster = with_one_record(&[1, 1, 1], &[1, 2]);
     cluster.disk(1).set_queue_ns_per_kib(7 * MS);
     let mut wire = send(&mut cluster, 0, 0);
     cluster.pass(50 * MS);
@@ -69,9 +73,7 @@ fn a_batch_without_acks_closes_no_connection_if_its_leader_moves_before_the_flus
 
 #[test]
 fn requests_outlast_their_timeout_while_a_slow_disk_makes_progress() {
-    let mut cluster = Cluster::ready(1, &[1]);
-    cluster.create_topic(1, &[1], &[]);
-    cluster.produce_batch(1, 0, 1);
+    let mut cluster = with_one_record(&[1], &[1]);
     // The disk takes 1 MB/s, so the whole backlog takes 40 s.
     cluster.disk(1).set_queue_ns_per_kib(MS);
     let _wires = Vec::from_iter((0..200).map(|_| send(&mut cluster, LEADER, 0)));
@@ -83,9 +85,7 @@ fn requests_outlast_their_timeout_while_a_slow_disk_makes_progress() {
 /// The batches of requests that have timed out count against no budget, so no more must be added to them.
 #[test]
 fn a_log_takes_no_batches_after_a_stall_until_those_of_timed_out_requests_are_flushed() {
-    let mut cluster = Cluster::ready(1, &[1]);
-    cluster.create_topic(1, &[1], &[]);
-    cluster.produce_batch(1, 0, 1);
+    let mut cluster = with_one_record(&[1], &[1]);
     cluster.disk(1).set_queue_ns_per_kib(MS);
     cluster.disk(1).stall_until(cluster.now_ns() + 35 * SECOND);
     let _wires = Vec::from_iter((0..100).map(|_| send(&mut cluster, LEADER, 0)));
@@ -98,9 +98,7 @@ fn a_log_takes_no_batches_after_a_stall_until_those_of_timed_out_requests_are_fl
 /// Without a controller, acks=-1 gives up on the followers after a second, but must not give up on the leader's disk.
 #[test]
 fn a_request_outlasts_a_slow_flush_without_a_controller() {
-    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
-    cluster.create_topic(1, &[1], &[]);
-    cluster.produce_batch(1, 0, 1);
+    let mut cluster = with_one_record(&[1, 1, 1], &[1]);
     [2, 3].into_iter().for_each(|broker| cluster.crash(broker, Crash::Kill));
     cluster.pass(5 * SECOND);
     cluster.disk(1).stall_until(cluster.now_ns() + 3 * SECOND);
