@@ -4,6 +4,8 @@ mod budgets;
 mod crowd;
 mod requests;
 
+use records::batch::{BatchBuilder, Compression, NewRecord};
+
 use crate::support::broker::{Broker, Options};
 use crate::support::cgroup::Cgroup;
 use crate::support::load::{create_topic, read};
@@ -31,6 +33,19 @@ fn eight_shards_with_512_mib_accept_more_records_than_fit_in_memory() {
         assert_eq!(read(&broker.bootstrap(), "t", partition, 0, 84).len(), 84);
     }
     assert!(broker.is_running(), "it was killed");
+}
+
+#[test]
+#[ignore = "needs cgroups"]
+fn a_small_request_may_grow_to_more_than_the_memory_when_it_is_recompressed() {
+    const PARTITIONS: i32 = 200;
+    let cgroup = Cgroup::with_mib(128);
+    let broker = Broker::start_with(cgroup.confine(Options::default().shards(2)));
+    create_topic(&broker.bootstrap(), "t", PARTITIONS, &[("compression.type", "uncompressed")]);
+    let (value, mut wire) = (vec![7; 1_000_000], broker.connect());
+    wire.set_limit(LIMIT);
+    let records = BatchBuilder::new(0).compression(Compression::Zstd).with(NewRecord::value(&value)).build();
+    assert_eq!(wire.produce_to_all("t", PARTITIONS, &records.into()), Some(PARTITIONS));
 }
 
 #[test]

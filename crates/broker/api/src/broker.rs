@@ -26,12 +26,12 @@ use metadata::image::{Image, Partition};
 use metadata::request::{ControllerCall, SubmitError};
 use metrics::ShardMetrics;
 use model::{Monotonic, PartitionId, ShardId};
-use runtime::local::Budget;
+use runtime::local::{Budget, Permit};
 use runtime::{LogLimit, Rt};
 use security::Security;
 use shard::Shard;
 
-pub(crate) use batch_checks::{BatchChecks, TimeSlice};
+pub(crate) use batch_checks::{Admitted, BatchChecks, Recompression, TimeSlice};
 pub(crate) use fetch_sessions::{FetchSessions, SessionKind, SessionMemory};
 pub(crate) use memory::HandlerMemory;
 pub(crate) use mesh::Stopping;
@@ -85,24 +85,25 @@ impl Broker {
     /// Calls a shard, which may be this one. Calls keep their order: when this returns, the call has begun here, or is
     /// queued for the other shard.
     pub(crate) fn ask<C: Call<To = ShardRequest>>(&self, shard: ShardId, call: C) -> ReplyFuture<C> {
-        self.ask_in_group(&self.mesh.call_group(1), shard, call)
+        self.ask_in_group(&self.mesh.call_group(1), shard, call, None)
     }
 
     /// Like [`Broker::ask`], but the call joins a group of calls whose replies wake this shard only once, when all have
-    /// arrived.
+    /// arrived. The permit `held` is kept until the reply.
     pub(crate) fn ask_in_group<C: Call<To = ShardRequest>>(
         &self,
         together: &CallGroup<'_>,
         shard: ShardId,
         call: C,
+        held: Option<Rc<Permit>>,
     ) -> ReplyFuture<C> {
         if shard == self.shard.cx.id {
-            let (caller, reply) = Caller::here();
+            let (caller, reply) = Caller::here_holding(held);
             self.shard.serve(call.into_request(), caller);
             return reply;
         }
         self.metrics.cross_shard_call();
-        together.call(Core::Shard(shard), call, None)
+        together.call(Core::Shard(shard), call, held)
     }
 
     /// Returns the time until which this broker redirects clients to other brokers, which may be in the past.
@@ -156,7 +157,7 @@ impl Broker {
             pauses.count().await;
         }
         let together = self.mesh.call_group(by_shard.len());
-        let ask = move |(shard, (indices, parts))| (indices, self.ask_in_group(&together, shard, call(parts)));
+        let ask = move |(shard, (indices, parts))| (indices, self.ask_in_group(&together, shard, call(parts), None));
         let (indices, calls): (Vec<Vec<usize>>, Vec<_>) = by_shard.into_iter().map(ask).unzip();
         for (indices, reply) in indices.into_iter().zip(join_all(calls).await) {
             for (slot, outcome) in indices.into_iter().zip(reply?) {

@@ -127,12 +127,19 @@ struct OpenCall {
     held: Option<Rc<local::Permit>>,
 }
 
+impl OpenCall {
+    fn finish(self, reply: Reply) {
+        drop(self.held);
+        self.sender.send(reply);
+    }
+}
+
 /// A caller that waits for one reply. Only a stopping executor drops this without a reply.
 pub struct Caller(ReplyTo);
 
 enum ReplyTo {
     /// A task of this executor.
-    Here(local::OneshotSender<Reply>),
+    Here(OpenCall),
     /// Another executor, with the index of its inbox and the number that it assigned to the call.
     There { mesh: Mesh, from: usize, number: usize, group_waker: Option<Arc<WakeOnLastReply>> },
 }
@@ -140,14 +147,19 @@ enum ReplyTo {
 impl Caller {
     /// Creates a caller on this executor, and a future that resolves to the reply.
     pub fn here<C: Call>() -> (Caller, ReplyFuture<C>) {
+        Caller::here_holding(None)
+    }
+
+    /// Like [`Caller::here`]. The permit `held` is kept until the reply, even if nobody waits for that.
+    pub fn here_holding<C: Call>(held: Option<Rc<local::Permit>>) -> (Caller, ReplyFuture<C>) {
         let (sender, receiver) = local::oneshot();
-        (Caller(ReplyTo::Here(sender)), ReplyFuture(receiver, PhantomData))
+        (Caller(ReplyTo::Here(OpenCall { sender, held })), ReplyFuture(receiver, PhantomData))
     }
 
     pub fn reply<C: Call>(self, reply: C::Reply) {
         let reply = C::into_reply(reply);
         match self.0 {
-            ReplyTo::Here(sender) => sender.send(reply),
+            ReplyTo::Here(call) => call.finish(reply),
             ReplyTo::There { mesh, from, number, group_waker } => {
                 mesh.0.inboxes[from].send(Envelope::Return { number, reply }, usize::from(group_waker.is_none()));
             }
@@ -203,9 +215,7 @@ impl Mesh {
                     }
                     Envelope::Return { number, reply } => {
                         let call = self.0.calls.borrow_mut().try_remove(number);
-                        let OpenCall { sender, held } = call.expect("a reply belongs to a call that was made");
-                        drop(held);
-                        sender.send(reply);
+                        call.expect("a reply belongs to a call that was made").finish(reply);
                     }
                     Envelope::AllReturned => {}
                 }

@@ -3,7 +3,7 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
-use records::batch::{BatchBuilder, NewRecord};
+use records::batch::{BatchBuilder, Compression, NewRecord};
 
 use super::replication::with_a_lone_leader;
 use crate::client::rpc::{self, PRODUCE_VERSION};
@@ -93,6 +93,44 @@ fn a_log_takes_no_batches_after_a_stall_until_those_of_timed_out_requests_are_fl
     assert_eq!(held_bytes(&cluster), 0);
     assert_eq!(cluster.produce(1, 0, b"more", LEADER), Err(ResponseError::KafkaStorageError));
     cluster.until("the log has caught up", |it| it.produce(1, 0, b"more", LEADER) == Ok(101));
+}
+
+/// Each request grows by more than a shard's whole budget, and at least two of them share a shard. If they waited for
+/// memory while they held batches that no shard has yet, they would never be answered.
+#[test]
+fn recompressed_batches_wait_for_their_memory_and_keep_their_order() {
+    const BATCHES: i64 = 70;
+    let mut cluster = Cluster::ready(1, &[2]);
+    cluster.create_topic(2, &[1], &[("compression.type", "uncompressed")]);
+    (0..2).for_each(|partition| cluster.produce_batch(1, partition, 1));
+    cluster.disk(1).stall_until(cluster.now_ns() + 6 * SECOND);
+    let batch = BatchBuilder::new(0).compression(Compression::Zstd).with(NewRecord::value(&vec![7; 1_000_000])).build();
+    let mut requests = [0, 1].map(|partition| rpc::produce(TOPIC, partition, batch.clone(), ALL));
+    for request in &mut requests {
+        let partitions = &mut request.topic_data[0].partition_data;
+        *partitions = vec![partitions[0].clone(); BATCHES as usize];
+    }
+    let mut wires = Vec::new();
+    for request in [0, 0, 1, 1].map(|partition| requests[partition].clone()) {
+        wires.push(cluster.run(async move |console| {
+            let mut wire = console.connect(1).await.expect("it listens");
+            wire.send(&request, PRODUCE_VERSION).await.expect("it is open");
+            wire
+        }));
+    }
+    cluster.pass(5 * SECOND);
+    let shards = &cluster.metrics(1).expect("it runs").shards;
+    let budget: i64 = shards.iter().map(|shard| shard.recompressed_memory_max.get()).sum();
+    let records_in = |partition| cluster.partition_metrics(1, partition).expect("it is open").counters.records_in.get();
+    let appended = (records_in(0) + records_in(1) - 2).cast_signed();
+    assert!((budget / 4..=budget).contains(&(appended * 1_000_000)), "{appended} batches in {budget} bytes");
+    for mut wire in wires {
+        let response = cluster.run(async move |_| wire.receive::<ProduceRequest>(PRODUCE_VERSION).await);
+        let answers = &response.expect("it answers").responses[0].partition_responses;
+        assert!(answers.iter().all(|it| it.error_code == 0) && answers.is_sorted_by_key(|it| it.base_offset));
+    }
+    assert_eq!([0, 1].map(|partition| cluster.log(1, partition).end_offset), [1 + 2 * BATCHES; 2]);
+    cluster.until("the memory is free", |_| shards.iter().all(|shard| shard.recompressed_memory.get() == 0));
 }
 
 /// Without a controller, acks=-1 gives up on the followers after a second, but must not give up on the leader's disk.

@@ -20,12 +20,16 @@ pub struct Checked {
     pub header: BatchHeader,
     /// The records are gzip with several members. Kafka accepts that, but librdkafka reads only the first member.
     pub must_be_recompressed: bool,
+    /// The size of the batch without compression.
+    pub uncompressed_bytes: usize,
 }
 
 pub struct RecordCheck<'a> {
     stream: Stream<'a>,
     skim: Skim,
     findings: Findings<'a>,
+    /// The size of the header and of the pieces so far.
+    uncompressed_bytes: usize,
 }
 
 /// What the well-formed records so far have shown.
@@ -52,18 +56,21 @@ impl<'a> RecordCheck<'a> {
             stream: Stream::new(decoder, batch.compression(), &batch.bytes[HEADER_BYTES..], decompressed_bytes_max)?,
             skim: Skim::new(batch.header.record_count),
             findings: Findings::new(batch),
+            uncompressed_bytes: HEADER_BYTES,
         })
     }
 
     /// Checks the next piece of the records. `None`: more steps are needed.
     pub fn step(&mut self) -> Result<Option<Checked>, ProducedError> {
         if let Some(piece) = self.stream.next_piece()? {
+            self.uncompressed_bytes += piece.len();
             self.findings.feed(&mut self.skim, piece)?;
             return Ok(None);
         }
         self.skim.finish().map_err(ProducedError::Records)?;
         let header = self.findings.verdict()?;
-        Ok(Some(Checked { header, must_be_recompressed: self.stream.has_several_gzip_members() }))
+        let must_be_recompressed = self.stream.has_several_gzip_members();
+        Ok(Some(Checked { header, must_be_recompressed, uncompressed_bytes: self.uncompressed_bytes }))
     }
 
     /// Takes all steps without a pause.
@@ -91,7 +98,7 @@ impl Produced<'_> {
         let (mut skim, mut findings) = (Skim::new(self.header.record_count), Findings::new(self));
         findings.feed(&mut skim, &self.bytes[HEADER_BYTES..])?;
         skim.finish().map_err(ProducedError::Records)?;
-        Ok(Checked { header: findings.verdict()?, must_be_recompressed: false })
+        Ok(Checked { header: findings.verdict()?, must_be_recompressed: false, uncompressed_bytes: self.bytes.len() })
     }
 }
 

@@ -37,6 +37,14 @@ fn three() -> BatchBuilder {
         .with(NewRecord { timestamp_delta: 7, key: Some(b"gone"), ..NewRecord::default() })
 }
 
+#[test]
+fn a_check_finds_the_size_without_compression() {
+    for codec in CODECS {
+        let checked = check(&three().compression(codec).build(), &LIMITS).expect("it is valid");
+        assert_eq!(checked.uncompressed_bytes, three().build().len(), "{codec:?}");
+    }
+}
+
 /// Replaces some bytes of the batch and recomputes its checksum.
 fn patched(mut batch: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
     batch[at..at + bytes.len()].copy_from_slice(bytes);

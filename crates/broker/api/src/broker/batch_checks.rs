@@ -36,6 +36,20 @@ pub(crate) struct BatchChecks {
     metrics: Arc<ShardMetrics>,
 }
 
+/// A batch that has passed its checks.
+pub(crate) struct Admitted {
+    pub(crate) header: BatchHeader,
+    /// `None`: the batch is stored as it was sent.
+    pub(crate) recompression: Option<Recompression>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Recompression {
+    pub(crate) codec: Codec,
+    /// The most that the batch can grow by, apart from the few bytes that a codec adds to data that does not shrink.
+    pub(crate) growth_bytes_max: usize,
+}
+
 /// The time for which the checks of one request may go on without a pause.
 pub(crate) struct TimeSlice<'a> {
     rt: &'a Rt,
@@ -80,16 +94,17 @@ impl BatchChecks {
         BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1), metrics }
     }
 
-    /// Makes `sent` the batch to store, and returns its header. `codec` is the topic's, if it has one. With
-    /// `may_leave_crc`, the log may be the first to check the CRC.
+    /// Checks a batch. `codec` is the topic's, if it has one. With `may_leave_crc`, the log may be the first to check the
+    /// CRC.
     pub(crate) async fn admit(
         &self,
         slice: &mut TimeSlice<'_>,
-        sent: &mut Bytes,
+        sent: &[u8],
         allowed: &ProducedLimits,
         codec: Option<Codec>,
         may_leave_crc: bool,
-    ) -> Result<BatchHeader, ProducedError> {
+    ) -> Result<Admitted, ProducedError> {
+        let as_sent = |header| Admitted { header, recompression: None };
         if slice.is_worth_a_look(sent.len()) {
             slice.pause_if_used_up().await;
         }
@@ -97,32 +112,38 @@ impl BatchChecks {
             && codec.is_none_or(|codec| codec.compression == Compression::None)
             && let Some(header) = batch::accept_but_crc(sent, allowed)
         {
-            return Ok(header);
+            return Ok(as_sent(header));
         }
         let batch = Produced::new(sent, allowed)?;
         let other_codec = codec.filter(|codec| codec.compression != batch.compression());
-        let Checked { header, must_be_recompressed } = if batch.is_quick_to_check() {
+        let Checked { header, must_be_recompressed, uncompressed_bytes } = if batch.is_quick_to_check() {
             batch.check_quickly()?
         } else if self.checks_all || batch.must_be_read() || other_codec.is_some() {
             // Boxed, because the future of every request would otherwise have the size of this one.
             Box::pin(self.check_in_slices(slice, batch)).await?
         } else {
-            return batch.trusted();
+            return batch.trusted().map(as_sent);
         };
         if other_codec.is_none() && !must_be_recompressed {
-            return Ok(header);
+            return Ok(as_sent(header));
         }
-        let (original, codec, allowed) = (sent.clone(), codec.unwrap_or(Compression::Gzip.into()), *allowed);
-        let recompressed = async move {
-            let _permit = self.large.acquire(1).await;
-            let (recompressed, time) =
-                slice.rt.unblock_timed(move || batch::recompress(&original, &header, codec, &allowed)).await;
-            self.metrics.recompressing_ns.add(time.as_nanos() as u64);
-            recompressed
-        };
-        let (batch, header) = Box::pin(recompressed).await?;
-        *sent = batch.into();
-        Ok(header)
+        let codec = codec.unwrap_or(Compression::Gzip.into());
+        let growth_bytes_max = uncompressed_bytes.min(allowed.batch_bytes_max).saturating_sub(sent.len());
+        Ok(Admitted { header, recompression: Some(Recompression { codec, growth_bytes_max }) })
+    }
+
+    /// Returns the batch to store in place of an admitted one, and its header.
+    pub(crate) async fn recompress(
+        &self,
+        rt: &Rt,
+        (sent, header): (Bytes, BatchHeader),
+        codec: Codec,
+        allowed: ProducedLimits,
+    ) -> Result<(Bytes, BatchHeader), ProducedError> {
+        let _permit = self.large.acquire(1).await;
+        let (recompressed, time) = rt.unblock_timed(move || batch::recompress(&sent, &header, codec, &allowed)).await;
+        self.metrics.recompressing_ns.add(time.as_nanos() as u64);
+        recompressed.map(|(batch, header)| (batch.into(), header))
     }
 
     async fn check_in_slices(&self, slice: &mut TimeSlice<'_>, batch: Produced<'_>) -> Result<Checked, ProducedError> {

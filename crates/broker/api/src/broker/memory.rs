@@ -30,6 +30,8 @@ pub(crate) struct HandlerMemory {
     pub(crate) records: Lanes,
     /// Other responses, if they are larger than their decoded requests.
     pub(crate) responses: Lanes,
+    /// What produced batches have grown by in their recompression.
+    pub(crate) recompressed: Budget,
     /// Searches of the store for topics to restore, by their number.
     pub(crate) store_searches: Budget,
     /// Long DescribeConfigs responses that are being built, by their number.
@@ -39,7 +41,14 @@ pub(crate) struct HandlerMemory {
 impl HandlerMemory {
     pub(crate) fn new(memory: &ShardMemory) -> HandlerMemory {
         let [decoded, records, responses] = [memory.decoded, memory.fetched, memory.responses].map(Lanes::new);
-        HandlerMemory { decoded, records, responses, store_searches: Budget::new(1), config_lists: Budget::new(1) }
+        HandlerMemory {
+            decoded,
+            records,
+            responses,
+            recompressed: Budget::new(memory.recompressed),
+            store_searches: Budget::new(1),
+            config_lists: Budget::new(1),
+        }
     }
 
     pub(crate) fn show(&self, metrics: &ShardMetrics) {
@@ -51,6 +60,8 @@ impl HandlerMemory {
             used.set_size(lanes.small.used() + lanes.large.used());
             limit.set_size(lanes.small.total() + lanes.large.total());
         }
+        metrics.recompressed_memory.set_size(self.recompressed.used());
+        metrics.recompressed_memory_max.set_size(self.recompressed.total());
     }
 }
 

@@ -8,6 +8,7 @@
 
 mod check;
 mod draft;
+mod handover;
 mod import;
 mod request;
 
@@ -22,9 +23,8 @@ use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use mesh::ReplyFuture;
-use mesh::message::{ProduceError, ProducePart, ShardProduce};
-use model::{Monotonic, PartitionId, ShardId};
+use mesh::message::ProduceError;
+use model::Monotonic;
 use replication::Acks;
 use smallvec::SmallVec;
 
@@ -35,7 +35,8 @@ use crate::wire::error::{Code, KafkaCode};
 use crate::wire::response::{CloseAfter, EncodedResponse};
 use crate::{Close, Header, RequestContext};
 use check::{Check, Found};
-use draft::{Blank, Draft};
+use draft::Draft;
+use handover::{Handover, ShardCall, Slot};
 pub(crate) use request::Request;
 
 /// First version whose responses name the leader if it is another broker.
@@ -60,35 +61,6 @@ pub(crate) struct Pending {
     /// The errors of the shards so far.
     errors: Vec<(Slot, ProduceError)>,
     calls: SmallVec<ShardCall, 1>,
-}
-
-/// The call to one shard, and where its outcomes go in the response.
-struct ShardCall {
-    slots: Slots,
-    call: ReplyFuture<ShardProduce>,
-}
-
-type Slot = (Blank, PartitionId);
-type Slots = SmallVec<Slot, 1>;
-
-/// The parts for each shard, in the order of the shards.
-struct PartsByShard {
-    shards: SmallVec<(ShardId, Slots, Vec<ProducePart>), 1>,
-    /// How many parts a shard probably gets.
-    share: usize,
-}
-
-impl PartsByShard {
-    #[inline]
-    fn add(&mut self, shard: ShardId, blank: Blank, part: ProducePart) {
-        let index = self.shards.binary_search_by_key(&shard, |(known, ..)| *known).unwrap_or_else(|index| {
-            self.shards.insert(index, (shard, Slots::with_capacity(self.share), Vec::with_capacity(self.share)));
-            index
-        });
-        let (_, slots, parts) = &mut self.shards[index];
-        slots.push((blank, part.partition));
-        parts.push(part);
-    }
 }
 
 /// A batch that is refused before any shard sees it.
@@ -140,11 +112,12 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     }
     let received = broker.rt.now();
     let mut check = Check::new(context, &request, received);
-    let refused_at = session.refused_at(received);
+    let acks = check.acks().unwrap_or(Acks::Leader);
+    let deadline = received.after(timeout(request.timeout_ms));
+    let mut handover = Handover::new(context, request.counts.partitions, acks, received..deadline);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);
-    let mut parts = PartsByShard { shards: SmallVec::new(), share: request.counts.partitions.div_ceil(broker.shards) };
     let mut draft = Draft::new(header, request.counts);
     let mut entries = request.entries();
     let mut close = None;
@@ -158,8 +131,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         for _ in 0..partitions {
             let (index, batch) = entries.partition();
             let blank = draft.blank(index);
-            let accept = |shard, part| parts.add(shard, blank, part);
-            if let Err(mut refusal) = check.batch(&topic, key, index, batch, accept).await {
+            if let Err(mut refusal) = check.batch(&topic, key, index, batch, (&mut handover, blank)).await {
                 // The entry of a record is twenty times its least size, so only one batch gets many.
                 refusal.records.truncate(if draft.has_failures() { 1 } else { usize::MAX });
                 session.on_batch_refused(received);
@@ -172,22 +144,6 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         entries.end_topic();
         draft.end_topic();
     }
-    let acks = match check.acks().unwrap_or(Acks::Leader) {
-        // Only its followers can tell such a broker that it still leads.
-        Acks::Leader if broker.is_outdated() => Acks::All,
-        acks => acks,
-    };
-    let deadline = received.after(timeout(request.timeout_ms));
-    let mut calls = SmallVec::with_capacity(parts.shards.len());
-    let together = broker.mesh.call_group(parts.shards.len());
-    for (shard, slots, parts) in parts.shards {
-        session.affinity.on_call(shard);
-        if shard != broker.shard.cx.id {
-            session.on_remote_produce();
-        }
-        let call = ShardProduce { acks, deadline, received, refused_at, parts };
-        calls.push(ShardCall { slots, call: broker.ask_in_group(&together, shard, call) });
-    }
     Ok(crate::Pending::Produce(Box::new(Pending {
         broker: broker.clone(),
         listener: session.listener,
@@ -198,7 +154,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         deadline,
         draft: Some(draft),
         errors: Vec::new(),
-        calls,
+        calls: handover.finish(),
     })))
 }
 

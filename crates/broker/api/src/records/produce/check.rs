@@ -3,19 +3,23 @@
 use std::rc::Rc;
 
 use auth::acl::Operation;
+use bytes::Bytes;
 use config::topic::is_importing;
 use kafka_protocol::ResponseError;
 use mesh::message::{InTransaction, ProduceError, ProducePart};
 use metadata::controller::is_internal_topic;
 use metadata::image::Image;
 use model::{Monotonic, PartitionId, ProducerId, ShardId};
-use records::batch::{BatchHeader, ProducedError};
+use records::batch::{BatchHeader, ProducedError, ProducedLimits};
 use replication::Acks;
+use runtime::local::Permit;
 use shard::{Destination, TopicKey};
 
+use super::draft::Blank;
+use super::handover::Handover;
 use super::{Refusal, Request};
 use crate::RequestContext;
-use crate::broker::TimeSlice;
+use crate::broker::{Admitted, Broker, Recompression, TimeSlice};
 use crate::wire::error::KafkaCode;
 
 /// First version in which a transactional batch adds its partition to the transaction (KIP-890).
@@ -60,14 +64,14 @@ impl<'a> Check<'a> {
         allowed.map(|()| found).transpose()
     }
 
-    /// Validates a partition's batch, and recompresses it if the topic is configured with a different codec.
+    /// Validates a partition's batch, recompresses it if the topic has another codec, and adds it to the handover.
     pub(super) async fn batch(
         &mut self,
         topic: &Found,
         key: TopicKey<'_>,
         index: i32,
         sent: &[u8],
-        accept: impl FnOnce(ShardId, ProducePart),
+        (handover, blank): (&mut Handover<'_>, Blank),
     ) -> Result<(), Refusal> {
         let broker = &self.context.broker;
         self.acks().ok_or_else(|| Refusal::new(ResponseError::InvalidRequiredAcks, "acks must be -1, 0 or 1"))?;
@@ -83,14 +87,20 @@ impl<'a> Check<'a> {
             }
             Refusal { code: error.code(), message: error.to_string(), records: error.records().to_vec() }
         };
-        let mut batch = self.request.body.slice_ref(sent);
         // A coordinator acts on a transaction's header before the append, and acks=0 has no answer for a log's refusal.
         let may_leave_crc = self.transaction.is_none() && self.request.acks != 0;
-        let admitted = broker.batch_checks.admit(&mut self.slice, &mut batch, &allowed, codec, may_leave_crc);
-        let header = admitted.await.map_err(refuse)?;
+        let admitted = broker.batch_checks.admit(&mut self.slice, sent, &allowed, codec, may_leave_crc);
+        let Admitted { mut header, recompression } = admitted.await.map_err(refuse)?;
+        let (mut batch, mut growth) = (self.request.body.slice_ref(sent), None);
+        if let Some(recompression) = recompression {
+            // Boxed, because the future of every request would otherwise have the size of this one.
+            let recompressed = Box::pin(recompress(broker, handover, (batch, header), recompression, allowed));
+            (batch, header, growth) = recompressed.await.map_err(refuse)?;
+        }
         self.of_one_producer(&header)?;
         self.context.session.usage.count_produced(&header, sent.len());
-        accept(shard, ProducePart { partition, batch, header, transaction: self.transaction.clone() });
+        let part = ProducePart { partition, batch, header, transaction: self.transaction.clone() };
+        handover.add(shard, blank, part, growth);
         Ok(())
     }
 
@@ -108,6 +118,24 @@ impl<'a> Check<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns the batch to store, its header, and the permit for what it has grown by.
+async fn recompress(
+    broker: &Broker,
+    handover: &mut Handover<'_>,
+    (sent, header): (Bytes, BatchHeader),
+    recompression: Recompression,
+    allowed: ProducedLimits,
+) -> Result<(Bytes, BatchHeader, Option<Permit>), ProducedError> {
+    let sent_bytes = sent.len();
+    let mut growth = handover.reserve_growth(recompression.growth_bytes_max).await;
+    let (batch, header) =
+        broker.batch_checks.recompress(&broker.rt, (sent, header), recompression.codec, allowed).await?;
+    if let Some(growth) = &mut growth {
+        growth.resize(batch.len().saturating_sub(sent_bytes));
+    }
+    Ok((batch, header, growth))
 }
 
 #[inline]
