@@ -23,6 +23,7 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+pub use api::LargeBatches;
 use cluster::peer::PeerTls;
 use config::{Config, JournalBounds};
 use limits::ShardMemory;
@@ -55,6 +56,7 @@ pub struct Setup {
     pub metrics: Arc<Metrics>,
     pub stop: StopFlag,
     pub shards: usize,
+    pub large_batches: LargeBatches,
     pub admin: Arc<Link>,
     pub disk_status: Arc<DiskStatus>,
     pub security: Arc<Security>,
@@ -115,6 +117,7 @@ pub fn run(mut config: Config) -> ExitCode {
         metrics,
         security,
         stop: stop_flag.clone(),
+        large_batches: LargeBatches::new(Rt::Ring.memory_bytes(), shards),
         shards,
         config: Arc::new(config),
         admin: Arc::default(),

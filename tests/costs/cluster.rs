@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik::server::{Setup, World, metadata_core, shard_core};
+use chronik::server::{LargeBatches, Setup, World, metadata_core, shard_core};
 use config::process::Machine;
 use config::{Config, Given, Origin, Sources};
 use futures_util::FutureExt;
@@ -84,6 +84,7 @@ impl Cluster {
             metrics: metrics.clone(),
             stop,
             shards: SHARDS,
+            large_batches: LargeBatches::new(u64::MAX, SHARDS),
             admin: Arc::default(),
             disk_status: Arc::default(),
         };

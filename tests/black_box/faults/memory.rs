@@ -49,6 +49,23 @@ fn a_small_request_may_grow_to_more_than_the_memory_when_it_is_recompressed() {
 }
 
 #[test]
+#[ignore = "needs cgroups"]
+fn shards_take_turns_with_batches_that_are_larger_than_their_share_of_the_memory() {
+    let cgroup = Cgroup::with_mib(320);
+    let broker = Broker::start_with(cgroup.confine(Options::default().shards(8)));
+    create_topic(&broker.bootstrap(), "t", 1, &[("compression.type", "lz4")]);
+    let value = vec![7; 60 * MIB];
+    let records = BatchBuilder::new(0).compression(Compression::Zstd).with(NewRecord::value(&value)).build().into();
+    std::thread::scope(|scope| {
+        for mut wire in [(); 16].map(|()| broker.connect()) {
+            wire.set_limit(LIMIT);
+            let records = &records;
+            scope.spawn(move || assert_eq!(wire.produce_to_all("t", 1, records), Some(1)));
+        }
+    });
+}
+
+#[test]
 fn the_memory_of_an_empty_broker_is_linear_in_its_shards() {
     let broker = Broker::start_with(Options::default().shards(63));
     let mib = broker.resident_bytes() >> 20;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use chronik::server::{self, Setup, metadata_core, shard_core};
+use chronik::server::{self, LargeBatches, Setup, metadata_core, shard_core};
 use config::process::Machine;
 use config::{Config, Given, Origin, Sources};
 use metadata::image::Image;
@@ -119,8 +119,16 @@ impl Broker {
             let ((signal, stop), has_stopped) = (stop_pair(), Rc::new(Cell::new(false)));
             let config = Arc::new(self.config(ip, shards));
             let security = security::Security::start(&config, &metrics.security, [0; 32]).expect("it has no files");
-            let setup =
-                Setup { config, metrics, stop, shards, admin: Arc::default(), disk_status: Arc::default(), security };
+            let setup = Setup {
+                config,
+                metrics,
+                stop,
+                shards,
+                large_batches: LargeBatches::new(u64::MAX, shards),
+                admin: Arc::default(),
+                disk_status: Arc::default(),
+                security,
+            };
             let earlier = Running::newest_image([&self.running]);
             let signal = Box::new(move || signal.raise());
             let shown = Shown {

@@ -31,6 +31,7 @@ use runtime::{LogLimit, Rt};
 use security::Security;
 use shard::Shard;
 
+pub use batch_checks::LargeBatches;
 pub(crate) use batch_checks::{Admitted, BatchChecks, Recompression, TimeSlice};
 pub(crate) use fetch_sessions::{FetchSessions, SessionKind, SessionMemory};
 pub(crate) use memory::HandlerMemory;

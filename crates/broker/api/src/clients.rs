@@ -17,7 +17,7 @@ use security::Security;
 use shard::{Host, Shard};
 
 use crate::Close;
-use crate::broker::{BatchChecks, Broker, FetchSessions, HandlerMemory, ProducerIds};
+use crate::broker::{BatchChecks, Broker, FetchSessions, HandlerMemory, LargeBatches, ProducerIds};
 use crate::connection::{self, Connections};
 
 pub struct Clients {
@@ -31,6 +31,7 @@ impl Clients {
         host: Host,
         shard: Rc<Shard>,
         memory: &ShardMemory,
+        large_batches: LargeBatches,
         security: Arc<Security>,
         admin: Arc<Link>,
         stop: StopFlag,
@@ -39,7 +40,7 @@ impl Clients {
         let connections = Rc::new(Connections::new(memory));
         let broker = Rc::new(Broker {
             fetch_sessions: FetchSessions::new(shard.clone()),
-            batch_checks: BatchChecks::new(config.broker.record_validation_enable, metrics.clone()),
+            batch_checks: BatchChecks::new(config.broker.record_validation_enable, large_batches, metrics.clone()),
             rt,
             shard,
             mesh,

@@ -58,6 +58,7 @@ use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::Decodable;
 
 use crate::broker::Broker;
+pub use broker::LargeBatches;
 pub use clients::Clients;
 use context::{Header, RequestContext};
 use overlap::OverlappingRequest;

@@ -20,6 +20,7 @@ use crate::access::login::Login;
 use crate::broker::Broker;
 use crate::records::fetch::ConnectionFetchSessions;
 use crate::records::fetch::streak::FetchStreak;
+use crate::records::produce::RecentProduces;
 use crate::records::share;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -47,8 +48,7 @@ pub(crate) struct Session {
     produces_remotely: Cell<bool>,
     /// When it last produced to a topic that does not exist.
     missed_topic_at: Cell<Option<Monotonic>>,
-    /// When one of its batches was last refused before any shard saw it.
-    refused_batch_at: Cell<Option<Monotonic>>,
+    pub(super) recent_produces: RecentProduces,
     /// When the connection last made progress. `connections.max.idle.ms` counts from then.
     last_progress: Cell<Monotonic>,
 }
@@ -63,7 +63,7 @@ pub(crate) struct Carried {
     usage: ConnectionUsage,
     affinity: Affinity,
     id: OnceCell<Box<str>>,
-    refused_batch_at: Cell<Option<Monotonic>>,
+    recent_produces: RecentProduces,
 }
 
 impl Session {
@@ -72,7 +72,7 @@ impl Session {
     }
 
     pub(crate) fn resume(listener: usize, address: SocketAddr, carried: Carried) -> Session {
-        let Carried { principal, login, throttle, usage, affinity, id, refused_batch_at } = carried;
+        let Carried { principal, login, throttle, usage, affinity, id, recent_produces } = carried;
         let (allowed_topics, fetch_session, held, produces_remotely, missed_topic_at) = Default::default();
         Session {
             listener,
@@ -90,15 +90,15 @@ impl Session {
             id,
             produces_remotely,
             missed_topic_at,
-            refused_batch_at,
+            recent_produces,
             last_progress: Cell::new(Monotonic(0)),
         }
     }
 
     pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
-        let Session { principal, login, throttle, usage, affinity, id, refused_batch_at, .. } = self;
+        let Session { principal, login, throttle, usage, affinity, id, recent_produces, .. } = self;
         let principal = if injected.move_forgets_principal.is_on() { OnceCell::new() } else { principal };
-        Carried { principal, login, throttle, usage, affinity, id, refused_batch_at }
+        Carried { principal, login, throttle, usage, affinity, id, recent_produces }
     }
 
     pub(crate) fn last_progress(&self) -> Monotonic {
@@ -132,16 +132,6 @@ impl Session {
 
     pub(super) fn on_topic_missed(&self, now: Monotonic) {
         self.missed_topic_at.set(Some(now));
-    }
-
-    pub(super) fn on_batch_refused(&self, now: Monotonic) {
-        self.refused_batch_at.set(Some(now));
-    }
-
-    /// When a batch was refused, if the client may have sent its present request before it learned of that.
-    pub(super) fn refused_at(&self, now: Monotonic) -> Option<Monotonic> {
-        const IN_FLIGHT_TIME_MAX: Duration = Duration::from_secs(10);
-        self.refused_batch_at.get().filter(|at| now.since(*at) < IN_FLIGHT_TIME_MAX)
     }
 
     pub(super) fn principal(&self) -> &str {

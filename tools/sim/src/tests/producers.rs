@@ -1,7 +1,11 @@
 //! Tests of idempotent producers whose batches are in flight while their partition gets a new leader.
 
+use std::time::Duration;
+
 use kafka_client::requests::{self, text};
-use kafka_protocol::ResponseError::{NotLeaderOrFollower, OutOfOrderSequenceNumber, TransactionAbortable};
+use kafka_protocol::ResponseError::{
+    NotLeaderOrFollower, OutOfOrderSequenceNumber, TransactionAbortable, UnknownTopicOrPartition,
+};
 use model::ProducerId;
 use model::transaction::Producer;
 use records::batch::{BatchBuilder, NewRecord};
@@ -32,6 +36,25 @@ fn batches_that_overtake_an_earlier_one_are_sent_back_for_a_retry() {
             [Err(NotLeaderOrFollower), Err(NotLeaderOrFollower), Ok(offset), Ok(offset + 1), Ok(offset + 2)]
         );
     }
+}
+
+/// A quota or a memory budget can hold a request up in the broker as long as the script holds it back here.
+#[test]
+fn a_batch_that_comes_long_after_a_refused_one_is_sent_back_once() {
+    let mut cluster = Cluster::ready(1, &[1]);
+    cluster.create_topic(1, &[1], &[]);
+    cluster.produce_batch(1, 0, 1);
+    let answers = cluster.run(async |console| {
+        let (mut wire, mut answers) = (console.connect(1).await.expect("it listens"), Vec::new());
+        for (partition, sequence) in [(9, 0), (0, 1), (0, 1)] {
+            let batch = BatchBuilder::new(0).producer(ProducerId(UNKNOWN), 0, sequence).with(NewRecord::value(b"late"));
+            let response = wire.ask(&rpc::produce(TOPIC, partition, batch.build(), ALL), rpc::PRODUCE_VERSION).await;
+            answers.push(rpc::produced(response.expect("it answers")).expect("it has one").error_code);
+            console.rt.sleep(Duration::from_secs(12)).await;
+        }
+        answers
+    });
+    assert_eq!(answers, [UnknownTopicOrPartition.code(), NotLeaderOrFollower.code(), 0]);
 }
 
 #[test]

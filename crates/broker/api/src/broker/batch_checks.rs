@@ -1,8 +1,8 @@
 //! Checks the records of produced batches, and recompresses batches, without stalling the shard.
 //!
 //! *Which core*: the connection's. A check pauses after each time slice, so that the shard serves its other clients.
-//! *Invariants*: a shard decompresses at most two batches at once: one of usual size and one large one. That bounds the
-//! memory, and usual batches never wait for a large one.
+//! *Invariants*: a shard decompresses at most two batches at once: one of usual size and one large one. All shards
+//! together take only as many large ones as the broker's memory allows. Usual batches never wait for a large one.
 //! *Why* slices and no other thread: a usual batch takes less time than waking a thread, and the disk needs the threads
 //! of the blocking pool.
 //!
@@ -21,9 +21,28 @@ use records::batch::{
 use records::compression::{Codec, Decoder};
 use runtime::Rt;
 use runtime::local::Budget;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Checking this much takes a part of a time slice, even in the smallest batches.
 const UNWATCHED_BYTES_MAX: usize = 16 << 10;
+/// The recompression of a large batch takes up to a quarter of this.
+const MEMORY_BYTES_PER_LARGE_BATCH: u64 = 1 << 30;
+
+/// Limits how many large batches the shards of a broker decompress at once. One may need more than a shard's whole share
+/// of the memory.
+#[derive(Clone)]
+pub struct LargeBatches(Arc<Semaphore>);
+
+impl LargeBatches {
+    pub fn new(memory_bytes: u64, shards: usize) -> LargeBatches {
+        let count = (memory_bytes / MEMORY_BYTES_PER_LARGE_BATCH).clamp(1, shards.max(1) as u64);
+        LargeBatches(Arc::new(Semaphore::new(count as usize)))
+    }
+
+    async fn acquire(&self) -> OwnedSemaphorePermit {
+        self.0.clone().acquire_owned().await.expect("it is never closed")
+    }
+}
 
 pub(crate) struct BatchChecks {
     /// `record.validation.enable`.
@@ -33,6 +52,7 @@ pub(crate) struct BatchChecks {
     decoder: Cell<Decoder>,
     /// The permit to check a large batch or to recompress a batch. Both use a lot of memory.
     large: Budget,
+    large_in_broker: LargeBatches,
     metrics: Arc<ShardMetrics>,
 }
 
@@ -48,6 +68,7 @@ pub(crate) struct Recompression {
     pub(crate) codec: Codec,
     /// The most that the batch can grow by, apart from the few bytes that a codec adds to data that does not shrink.
     pub(crate) growth_bytes_max: usize,
+    is_large: bool,
 }
 
 /// The time for which the checks of one request may go on without a pause.
@@ -90,8 +111,9 @@ impl<'a> TimeSlice<'a> {
 }
 
 impl BatchChecks {
-    pub(crate) fn new(checks_all: bool, metrics: Arc<ShardMetrics>) -> Self {
-        BatchChecks { checks_all, usual: Budget::new(1), decoder: Cell::default(), large: Budget::new(1), metrics }
+    pub(crate) fn new(checks_all: bool, large_in_broker: LargeBatches, metrics: Arc<ShardMetrics>) -> Self {
+        let (usual, large) = (Budget::new(1), Budget::new(1));
+        BatchChecks { checks_all, usual, decoder: Cell::default(), large, large_in_broker, metrics }
     }
 
     /// Checks a batch. `codec` is the topic's, if it has one. With `may_leave_crc`, the log may be the first to check the
@@ -129,7 +151,8 @@ impl BatchChecks {
         }
         let codec = codec.unwrap_or(Compression::Gzip.into());
         let growth_bytes_max = uncompressed_bytes.min(allowed.batch_bytes_max).saturating_sub(sent.len());
-        Ok(Admitted { header, recompression: Some(Recompression { codec, growth_bytes_max }) })
+        let is_large = uncompressed_bytes > limits::USUAL_BATCH_DECOMPRESSED_BYTES;
+        Ok(Admitted { header, recompression: Some(Recompression { codec, growth_bytes_max, is_large }) })
     }
 
     /// Returns the batch to store in place of an admitted one, and its header.
@@ -137,11 +160,17 @@ impl BatchChecks {
         &self,
         rt: &Rt,
         (sent, header): (Bytes, BatchHeader),
-        codec: Codec,
+        Recompression { codec, is_large, .. }: Recompression,
         allowed: ProducedLimits,
     ) -> Result<(Bytes, BatchHeader), ProducedError> {
         let _permit = self.large.acquire(1).await;
-        let (recompressed, time) = rt.unblock_timed(move || batch::recompress(&sent, &header, codec, &allowed)).await;
+        let in_broker = if is_large { Some(self.large_in_broker.acquire().await) } else { None };
+        let recompress = move || {
+            // The work goes on if the connection ends.
+            let _in_broker = in_broker;
+            batch::recompress(&sent, &header, codec, &allowed)
+        };
+        let (recompressed, time) = rt.unblock_timed(recompress).await;
         self.metrics.recompressing_ns.add(time.as_nanos() as u64);
         recompressed.map(|(batch, header)| (batch.into(), header))
     }
@@ -162,7 +191,8 @@ impl BatchChecks {
             Err(error) => return Err(error),
         }
         // The size shows only during the check, so a large batch starts again. Its decoder is freed afterwards.
-        let (_permit, mut decoder) = (self.large.acquire(1).await, Decoder::default());
+        let _permits = (self.large.acquire(1).await, self.large_in_broker.acquire().await);
+        let mut decoder = Decoder::default();
         let check = RecordCheck::new(batch, &mut decoder, limits::BATCH_DECOMPRESSED_BYTES_MAX)?;
         Ok(slice.run(check, usize::MAX).await?.expect("the steps are not limited"))
     }

@@ -10,6 +10,7 @@ mod check;
 mod draft;
 mod handover;
 mod import;
+mod recent;
 mod request;
 
 use std::future::Future;
@@ -33,10 +34,12 @@ use crate::records::leader_hint::LeaderHints;
 use crate::tags;
 use crate::wire::error::{Code, KafkaCode};
 use crate::wire::response::{CloseAfter, EncodedResponse};
-use crate::{Close, Header, RequestContext};
+use crate::{Close, Header, RequestContext, Session};
 use check::{Check, Found};
 use draft::Draft;
 use handover::{Handover, ShardCall, Slot};
+pub(crate) use recent::RecentProduces;
+use recent::RequestNumber;
 pub(crate) use request::Request;
 
 /// First version whose responses name the leader if it is another broker.
@@ -47,7 +50,8 @@ const REDIRECT_DELAY_MAX: Duration = Duration::from_secs(1);
 /// A produce request that has handed its batches to their shards and is waiting for the acknowledgements.
 pub(crate) struct Pending {
     broker: Rc<Broker>,
-    listener: usize,
+    session: Rc<Session>,
+    number: RequestNumber,
     header: Header,
     /// With acks=0 there is no response. The request waits all the same, so that it holds its memory until its batches
     /// are flushed.
@@ -134,7 +138,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
             if let Err(mut refusal) = check.batch(&topic, key, index, batch, (&mut handover, blank)).await {
                 // The entry of a record is twenty times its least size, so only one batch gets many.
                 refusal.records.truncate(if draft.has_failures() { 1 } else { usize::MAX });
-                session.on_batch_refused(received);
+                session.recent_produces.on_batch_refused(received);
                 if request.acks == 0 {
                     close = Some(acks_zero_close_reason(&topic, index, &refusal));
                 }
@@ -144,9 +148,11 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         entries.end_topic();
         draft.end_topic();
     }
+    let calls = handover.finish();
     Ok(crate::Pending::Produce(Box::new(Pending {
         broker: broker.clone(),
-        listener: session.listener,
+        session: session.clone(),
+        number: session.recent_produces.on_handed_over(received),
         header,
         acks,
         close,
@@ -154,7 +160,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
         deadline,
         draft: Some(draft),
         errors: Vec::new(),
-        calls: handover.finish(),
+        calls,
     })))
 }
 
@@ -185,6 +191,9 @@ impl Pending {
                 }
             }
             self.calls.pop();
+        }
+        if self.errors.is_empty() && self.draft.as_ref().is_some_and(|draft| !draft.has_failures()) {
+            self.session.recent_produces.on_stored(self.number);
         }
         let Some(mut draft) = self.draft.take().filter(|_| self.acks != Acks::None) else {
             return Poll::Ready(self.take_close_reason().map_or(Ok(EncodedResponse::default()), Err));
@@ -231,7 +240,7 @@ impl Pending {
     /// Also names the leader of each partition that this broker does not lead, and returns their addresses (KIP-951).
     fn describe_errors(&self, draft: &mut Draft) -> Vec<NodeEndpoint> {
         let image = self.broker.image();
-        let mut hints = LeaderHints::new(&image, &self.broker, self.listener);
+        let mut hints = LeaderHints::new(&image, &self.broker, self.session.listener);
         for &((blank, id), error) in &self.errors {
             let code = self.header.code(&error);
             let mut entry = Refusal { code, message: error.to_string(), records: Vec::new() }.entry(id.partition);

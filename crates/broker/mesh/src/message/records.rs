@@ -21,6 +21,8 @@ pub struct ShardProduce {
     pub received: Monotonic,
     /// When the connection has lately refused a batch that no shard has seen, and that its client may send again.
     pub refused_at: Option<Monotonic>,
+    /// When the connection received the oldest request that may be in flight with this one, and may be sent again.
+    pub unstored_since: Option<Monotonic>,
     pub parts: Vec<ProducePart>,
 }
 

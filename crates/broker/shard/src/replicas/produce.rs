@@ -37,7 +37,7 @@ pub(crate) use original::RetryComparer;
 use original::RetryComparison;
 pub(crate) use own::ReplicationWaitPurpose;
 use pending::PendingCalls;
-use refusals::RecentRefusals;
+use refusals::{LATE_REFUSAL_KEPT_FOR, REFUSAL_KEPT_FOR, RecentRefusals};
 use sequence::{Decision, QuestionBeforeAppend, StoredBatchMatch};
 
 /// How long a produce waits for the next flush of its log, even if its request's timeout is shorter. An error would make
@@ -51,6 +51,8 @@ struct AppendOptions {
     acks: Acks,
     /// When the client's connection last refused a batch before any shard saw it, if it did so lately.
     refused_at: Option<Monotonic>,
+    /// See [`ShardProduce::unstored_since`].
+    unstored_since: Option<Monotonic>,
     received: Monotonic,
     deadline: Monotonic,
     now: Monotonic,
@@ -96,6 +98,7 @@ impl Replicas {
         let options = AppendOptions {
             acks: call.acks,
             refused_at: call.refused_at,
+            unstored_since: call.unstored_since,
             received: call.received,
             deadline: call.deadline,
             now: begun,
@@ -295,8 +298,18 @@ impl Produces {
         // Report a batch with a wrong CRC as corrupt, whatever the original error was. Its header may name the wrong
         // producer, and a transient error would be remembered against that producer.
         let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
-        self.refusals.borrow_mut().on_refused(part.partition, &part.header, error, self.cx.rt.now());
+        let now = self.cx.rt.now();
+        let kept_for = if incoming.options.outlasts_refusals(now) { LATE_REFUSAL_KEPT_FOR } else { REFUSAL_KEPT_FOR };
+        self.refusals.borrow_mut().on_refused(part.partition, &part.header, error, now, kept_for);
         self.pending.finish_part(incoming.ticket, Err(error));
+    }
+}
+
+impl AppendOptions {
+    /// Whether the batch comes so long after an earlier request of its connection that the shard may have refused that
+    /// request and forgotten it since.
+    fn outlasts_refusals(&self, now: Monotonic) -> bool {
+        self.unstored_since.is_some_and(|since| now.since(since) >= REFUSAL_KEPT_FOR)
     }
 }
 

@@ -184,7 +184,14 @@ impl Rig {
         let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
-        let call = ShardProduce { acks: Acks::All, deadline, received, refused_at: None, parts: vec![part] };
+        let call = ShardProduce {
+            acks: Acks::All,
+            deadline,
+            received,
+            refused_at: None,
+            unstored_since: None,
+            parts: vec![part],
+        };
         self.shard.replicas.produce(call, caller);
         reply
     }

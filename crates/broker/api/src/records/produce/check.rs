@@ -129,9 +129,11 @@ async fn recompress(
     allowed: ProducedLimits,
 ) -> Result<(Bytes, BatchHeader, Option<Permit>), ProducedError> {
     let sent_bytes = sent.len();
+    // The batch must not grow beyond what the shard's memory allows for a request.
+    let batch_bytes_max = allowed.batch_bytes_max.min(broker.shard.cx.memory.produce_request_max);
+    let allowed = ProducedLimits { batch_bytes_max, ..allowed };
     let mut growth = handover.reserve_growth(recompression.growth_bytes_max).await;
-    let (batch, header) =
-        broker.batch_checks.recompress(&broker.rt, (sent, header), recompression.codec, allowed).await?;
+    let (batch, header) = broker.batch_checks.recompress(&broker.rt, (sent, header), recompression, allowed).await?;
     if let Some(growth) = &mut growth {
         growth.resize(batch.len().saturating_sub(sent_bytes));
     }

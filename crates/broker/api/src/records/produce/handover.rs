@@ -58,7 +58,7 @@ impl<'a> Handover<'a> {
             acks,
             received: lifetime.start,
             deadline: lifetime.end,
-            refused_at: context.session.refused_at(lifetime.start),
+            refused_at: context.session.recent_produces.refused_at(lifetime.start),
             share: partitions.div_ceil(context.broker.shards),
             planned: SmallVec::new(),
             calls: SmallVec::new(),
@@ -111,6 +111,7 @@ impl<'a> Handover<'a> {
             Acks::Leader if broker.is_outdated() => Acks::All,
             acks => acks,
         };
+        let unstored_since = session.recent_produces.unstored_since();
         self.calls.reserve(self.planned.len());
         let together = broker.mesh.call_group(self.planned.len());
         for PlannedCall { shard, slots, parts, growth } in std::mem::take(&mut self.planned) {
@@ -118,7 +119,7 @@ impl<'a> Handover<'a> {
             if shard != broker.shard.cx.id {
                 session.on_remote_produce();
             }
-            let call = ShardProduce { acks, deadline, received, refused_at, parts };
+            let call = ShardProduce { acks, deadline, received, refused_at, unstored_since, parts };
             self.calls
                 .push(ShardCall { slots, call: broker.ask_in_group(&together, shard, call, growth.map(Rc::new)) });
         }

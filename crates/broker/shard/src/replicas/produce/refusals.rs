@@ -11,8 +11,12 @@ use model::{Monotonic, PartitionId};
 use records::batch::BatchHeader;
 use storage::producers::sequence_distance;
 
-/// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive.
+/// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive, unless their
+/// connection is held up.
 pub(super) const REFUSAL_KEPT_FOR: Duration = Duration::from_secs(10);
+/// The same for a connection that has been held up for longer than that. Its retry will be as late, and would otherwise
+/// be asked for again and again. By default, Java's producer gives a batch up after this time.
+pub(super) const LATE_REFUSAL_KEPT_FOR: Duration = Duration::from_secs(120);
 /// Minimum interval between purges of expired refusals.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that a shard remembers. They then take about 700 KiB.
@@ -69,7 +73,14 @@ pub(super) struct RecentRefusals {
 impl RecentRefusals {
     /// Remembers that a batch was refused, if the error is transient and no earlier batch of its producer is
     /// remembered.
-    pub(super) fn on_refused(&mut self, id: PartitionId, batch: &BatchHeader, error: ProduceError, now: Monotonic) {
+    pub(super) fn on_refused(
+        &mut self,
+        id: PartitionId,
+        batch: &BatchHeader,
+        error: ProduceError,
+        now: Monotonic,
+        kept_for: Duration,
+    ) {
         let RefusalFacts { producer_refusal, is_at_capacity, .. } = self.facts_about(id, batch, now);
         if error == ProduceError::Corrupt {
             self.last_corrupt_batch_at.insert(id, now);
@@ -102,13 +113,8 @@ impl RecentRefusals {
         let producer_epoch = batch.producer_epoch;
         let base_sequence = batch.base_sequence;
         let first_refused_at = self.unexpired_refusal(id, batch, now).map_or(now, |earlier| earlier.first_refused_at);
-        let refused = StoredRefusal {
-            producer_epoch,
-            base_sequence,
-            error,
-            first_refused_at,
-            expires_at: now.after(REFUSAL_KEPT_FOR),
-        };
+        let refused =
+            StoredRefusal { producer_epoch, base_sequence, error, first_refused_at, expires_at: now.after(kept_for) };
         self.refused.insert((id, batch.producer_id.0), refused);
     }
 
@@ -187,7 +193,7 @@ mod tests {
         };
         let since_first_refusal = [0, 3, 11, 21].map(|seconds| {
             let now = Monotonic(0).after(Duration::from_secs(seconds));
-            refusals.on_refused(id, &batch(1), ProduceError::NotLeader, now);
+            refusals.on_refused(id, &batch(1), ProduceError::NotLeader, now, REFUSAL_KEPT_FOR);
             refusals.facts_about(id, &batch(2), now).producer_refusal.unwrap().since_first_refusal.as_secs()
         });
         assert_eq!(since_first_refusal, [0, 3, 11, 0]);

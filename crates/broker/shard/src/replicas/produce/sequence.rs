@@ -16,7 +16,8 @@
 //!    the second to the new leader. librdkafka does, but one of its threads may send the second while another has yet to
 //!    queue the first again. So a new leader asks for retries before it believes a gap, or a first batch in mid-sequence.
 //!    Every leader does so for such a first batch if its connection has refused an earlier one, for example as too
-//!    large, or if its partition has refused a corrupt one.
+//!    large, or if its partition has refused a corrupt one. It does so for both if the batch was held up until a refusal
+//!    of an earlier one may be forgotten.
 //!
 //! *Invariants*: a batch with the sequence number that the log expects is refused here only if it is its producer's
 //! first since an undeletion. Retries end after some seconds, so that a producer that has really lost a batch gets the
@@ -107,6 +108,8 @@ struct UndeletionFacts {
 struct OvertakingFacts {
     /// The leadership is so recent that the producer may still have a request in flight to the former leader.
     is_leader_new: bool,
+    /// An earlier request of the connection may have been refused so long ago that `refusals` no longer shows it.
+    outlasts_refusals: bool,
     /// The time since the connection refused a batch that no shard has seen, if it has lately done so.
     since_refusal_by_connection: Option<Duration>,
     refusals: RefusalFacts,
@@ -211,7 +214,7 @@ impl OvertakingFacts {
             return Some(error);
         }
         let since_refused = since_corrupt_batch.into_iter().chain(self.since_refusal_by_connection).min();
-        let may_overtake = self.is_leader_new || (is_uncertain && since_refused.is_some());
+        let may_overtake = self.is_leader_new || self.outlasts_refusals || (is_uncertain && since_refused.is_some());
         // Ask for retries for longer if a batch was refused recently, because that batch may be the missing one. The
         // time is still limited, so that refusals of other producers' batches cannot prolong it for ever.
         let wait = if since_refused.is_some_and(|time| time < SEQUENCE_GAP_WAIT) {

@@ -89,6 +89,11 @@ impl Produces {
         }
         let is_leader_new =
             matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_REQUEST_TIMEOUT, now));
-        OvertakingFacts { is_leader_new, since_refusal_by_connection: refused_at.map(|at| now.since(at)), refusals }
+        OvertakingFacts {
+            is_leader_new,
+            outlasts_refusals: options.outlasts_refusals(now),
+            since_refusal_by_connection: refused_at.map(|at| now.since(at)),
+            refusals,
+        }
     }
 }

@@ -71,6 +71,7 @@ fn a_transaction_begins_with_its_coordinator_and_in_version_2_at_0() {
 fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
     let none = SequenceFacts::default();
     let new_leader = with(none, |it| it.overtaking.is_leader_new = true);
+    let late = with(none, |it| it.overtaking.outlasts_refusals = true);
     let too_large = with(none, |it| it.overtaking.since_refusal_by_connection = Some(Duration::ZERO));
     let corrupt =
         |seconds| with(none, |it| it.overtaking.refusals.since_corrupt_batch = Some(Duration::from_secs(seconds)));
@@ -90,6 +91,9 @@ fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
         ("still waiting", 9, FIRST, refused(new_leader, 9, 1), Retry(NotLeader)),
         ("waited in vain", 9, FIRST, refused(new_leader, 9, 2), Append),
         ("no room", 9, FIRST, with(new_leader, |it| it.overtaking.refusals.is_at_capacity = true), Append),
+        ("late, unknown", 9, FIRST, late, Retry(NotLeader)),
+        ("late, gap", 9, instead_of_5(9), late, Retry(NotLeader)),
+        ("late again", 9, FIRST, refused(late, 9, 30), Append),
         ("too large, unknown", 9, FIRST, refused(too_large, 9, 9), Retry(NotLeader)),
         ("too large, gap", 9, instead_of_5(9), too_large, Refuse(OutOfOrderSequence)),
         ("corrupt", 9, FIRST, corrupt(3), Retry(NotLeader)),
