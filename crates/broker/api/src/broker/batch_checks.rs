@@ -2,7 +2,8 @@
 //!
 //! *Which core*: the connection's. A check pauses after each time slice, so that the shard serves its other clients.
 //! *Invariants*: a shard decompresses at most two batches at once: one of usual size and one large one. All shards
-//! together take only as many large ones as the broker's memory allows. Usual batches never wait for a large one.
+//! together take only as many large ones as the broker's memory allows. The check of a usual batch never waits for a
+//! large one.
 //! *Why* slices and no other thread: a usual batch takes less time than waking a thread, and the disk needs the threads
 //! of the blocking pool.
 //!
@@ -151,7 +152,7 @@ impl BatchChecks {
         }
         let codec = codec.unwrap_or(Compression::Gzip.into());
         let growth_bytes_max = uncompressed_bytes.min(allowed.batch_bytes_max).saturating_sub(sent.len());
-        let is_large = uncompressed_bytes > limits::USUAL_BATCH_DECOMPRESSED_BYTES;
+        let is_large = is_large_to_recompress(uncompressed_bytes, codec);
         Ok(Admitted { header, recompression: Some(Recompression { codec, growth_bytes_max, is_large }) })
     }
 
@@ -195,5 +196,29 @@ impl BatchChecks {
         let mut decoder = Decoder::default();
         let check = RecordCheck::new(batch, &mut decoder, limits::BATCH_DECOMPRESSED_BYTES_MAX)?;
         Ok(slice.run(check, usize::MAX).await?.expect("the steps are not limited"))
+    }
+}
+
+/// Above level 6, the tables of zstd's encoder take up to sixteen times the size of its input.
+fn is_large_to_recompress(uncompressed_bytes: usize, codec: Codec) -> bool {
+    let has_large_tables = codec.compression == Compression::Zstd && codec.level.is_some_and(|level| level > 6);
+    uncompressed_bytes > limits::USUAL_BATCH_DECOMPRESSED_BYTES / if has_large_tables { 8 } else { 1 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_high_level_of_zstd_makes_a_smaller_batch_large() {
+        for (compression, level, usual_bytes_max) in [
+            (Compression::Zstd, None, 8 << 20),
+            (Compression::Zstd, Some(6), 8 << 20),
+            (Compression::Zstd, Some(7), 1 << 20),
+            (Compression::Gzip, Some(9), 8 << 20),
+        ] {
+            let is_large = |bytes| is_large_to_recompress(bytes, Codec { compression, level });
+            assert!(!is_large(usual_bytes_max) && is_large(usual_bytes_max + 1), "{compression:?} {level:?}");
+        }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) use original::RetryComparer;
 use original::RetryComparison;
 pub(crate) use own::ReplicationWaitPurpose;
 use pending::PendingCalls;
-use refusals::{LATE_REFUSAL_KEPT_FOR, REFUSAL_KEPT_FOR, RecentRefusals};
+use refusals::{REFUSAL_KEPT_FOR, RecentRefusals};
 use sequence::{Decision, QuestionBeforeAppend, StoredBatchMatch};
 
 /// How long a produce waits for the next flush of its log, even if its request's timeout is shorter. An error would make
@@ -299,8 +299,8 @@ impl Produces {
         // producer, and a transient error would be remembered against that producer.
         let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
         let now = self.cx.rt.now();
-        let kept_for = if incoming.options.outlasts_refusals(now) { LATE_REFUSAL_KEPT_FOR } else { REFUSAL_KEPT_FOR };
-        self.refusals.borrow_mut().on_refused(part.partition, &part.header, error, now, kept_for);
+        let is_late = incoming.options.outlasts_refusals(now);
+        self.refusals.borrow_mut().on_refused(part.partition, &part.header, error, now, is_late);
         self.pending.finish_part(incoming.ticket, Err(error));
     }
 }

@@ -16,7 +16,7 @@ use storage::producers::sequence_distance;
 pub(super) const REFUSAL_KEPT_FOR: Duration = Duration::from_secs(10);
 /// The same for a connection that has been held up for longer than that. Its retry will be as late, and would otherwise
 /// be asked for again and again. By default, Java's producer gives a batch up after this time.
-pub(super) const LATE_REFUSAL_KEPT_FOR: Duration = Duration::from_secs(120);
+const LATE_REFUSAL_KEPT_FOR: Duration = Duration::from_secs(120);
 /// Minimum interval between purges of expired refusals.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of refusals that a shard remembers. They then take about 700 KiB.
@@ -72,14 +72,14 @@ pub(super) struct RecentRefusals {
 
 impl RecentRefusals {
     /// Remembers that a batch was refused, if the error is transient and no earlier batch of its producer is
-    /// remembered.
+    /// remembered. `is_late`: its connection has been held up.
     pub(super) fn on_refused(
         &mut self,
         id: PartitionId,
         batch: &BatchHeader,
         error: ProduceError,
         now: Monotonic,
-        kept_for: Duration,
+        is_late: bool,
     ) {
         let RefusalFacts { producer_refusal, is_at_capacity, .. } = self.facts_about(id, batch, now);
         if error == ProduceError::Corrupt {
@@ -113,6 +113,9 @@ impl RecentRefusals {
         let producer_epoch = batch.producer_epoch;
         let base_sequence = batch.base_sequence;
         let first_refused_at = self.unexpired_refusal(id, batch, now).map_or(now, |earlier| earlier.first_refused_at);
+        // Long-lived entries must leave room for the usual ones.
+        let has_room = self.refused.len() < REMEMBERED_REFUSALS_MAX / 2;
+        let kept_for = if is_late && has_room { LATE_REFUSAL_KEPT_FOR } else { REFUSAL_KEPT_FOR };
         let refused =
             StoredRefusal { producer_epoch, base_sequence, error, first_refused_at, expires_at: now.after(kept_for) };
         self.refused.insert((id, batch.producer_id.0), refused);
@@ -193,9 +196,24 @@ mod tests {
         };
         let since_first_refusal = [0, 3, 11, 21].map(|seconds| {
             let now = Monotonic(0).after(Duration::from_secs(seconds));
-            refusals.on_refused(id, &batch(1), ProduceError::NotLeader, now, REFUSAL_KEPT_FOR);
+            refusals.on_refused(id, &batch(1), ProduceError::NotLeader, now, false);
             refusals.facts_about(id, &batch(2), now).producer_refusal.unwrap().since_first_refusal.as_secs()
         });
         assert_eq!(since_first_refusal, [0, 3, 11, 0]);
+    }
+
+    #[test]
+    fn late_refusals_are_kept_longer_but_take_at_most_half_of_the_room() {
+        let mut refusals = RecentRefusals::default();
+        let id = PartitionId { topic_id: TopicId(Default::default()), partition: 0 };
+        let batch =
+            |producer| BatchHeader { producer_id: ProducerId(producer), ..BatchHeader::gap(0..1, LeaderEpoch(0)) };
+        for producer in 0..REMEMBERED_REFUSALS_MAX as i64 {
+            refusals.on_refused(id, &batch(producer), ProduceError::NotLeader, Monotonic(0), true);
+        }
+        for (time, left) in [(REFUSAL_KEPT_FOR, REMEMBERED_REFUSALS_MAX / 2), (LATE_REFUSAL_KEPT_FOR, 0)] {
+            refusals.purge(Monotonic(0).after(time));
+            assert_eq!(refusals.refused.len(), left);
+        }
     }
 }
