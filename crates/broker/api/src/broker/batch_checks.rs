@@ -150,7 +150,7 @@ impl BatchChecks {
         if other_codec.is_none() && !must_be_recompressed {
             return Ok(as_sent(header));
         }
-        let codec = codec.unwrap_or(Compression::Gzip.into());
+        let codec = with_bounded_tables(codec.unwrap_or(Compression::Gzip.into()), uncompressed_bytes);
         let growth_bytes_max = uncompressed_bytes.min(allowed.batch_bytes_max).saturating_sub(sent.len());
         let is_large = is_large_to_recompress(uncompressed_bytes, codec);
         Ok(Admitted { header, recompression: Some(Recompression { codec, growth_bytes_max, is_large }) })
@@ -199,6 +199,12 @@ impl BatchChecks {
     }
 }
 
+/// Up to level 19, the tables of zstd's encoder stop growing at an input of 8 MiB. At level 22 they would reach 640 MiB.
+fn with_bounded_tables(codec: Codec, uncompressed_bytes: usize) -> Codec {
+    let is_bounded = uncompressed_bytes <= limits::USUAL_BATCH_DECOMPRESSED_BYTES;
+    if is_bounded { codec } else { Codec { level: codec.level.map(|level| level.min(19)), ..codec } }
+}
+
 /// Above level 6, the tables of zstd's encoder take up to sixteen times the size of its input.
 fn is_large_to_recompress(uncompressed_bytes: usize, codec: Codec) -> bool {
     let has_large_tables = codec.compression == Compression::Zstd && codec.level.is_some_and(|level| level > 6);
@@ -208,6 +214,14 @@ fn is_large_to_recompress(uncompressed_bytes: usize, codec: Codec) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_batch_above_8_mib_gets_at_most_level_19() {
+        for (level, bytes, used) in [(22, 8 << 20, 22), (22, 9 << 20, 19), (3, 9 << 20, 3)] {
+            let codec = Codec { compression: Compression::Zstd, level: Some(level) };
+            assert_eq!(with_bounded_tables(codec, bytes).level, Some(used));
+        }
+    }
 
     #[test]
     fn a_high_level_of_zstd_makes_a_smaller_batch_large() {
