@@ -79,6 +79,8 @@ struct Directory {
     free_bytes: Cell<u64>,
     /// The size of what is set aside, as of the last sweep.
     aside_bytes: Cell<u64>,
+    /// The space on its file system for which no records are deleted, as of the last attempt to free some.
+    exempt_bytes: Cell<u64>,
     /// Whether it began empty, and has yet to hold all its replicas.
     is_refilling: Cell<bool>,
     /// Its device, and the bytes that were written to that at the last look.
@@ -89,7 +91,8 @@ struct Directory {
 impl Directory {
     fn new(path: PathBuf, data_dir: Option<DataDir>) -> Directory {
         let metrics = Arc::new(DirectoryMetrics { path: path.display().to_string(), ..DirectoryMetrics::default() });
-        let (failure, usage, is_nearly_full, free_bytes, aside_bytes, is_refilling, written) = Default::default();
+        let (failure, usage, is_nearly_full, free_bytes, aside_bytes, exempt_bytes, is_refilling, written) =
+            Default::default();
         Directory {
             path,
             data_dir,
@@ -98,6 +101,7 @@ impl Directory {
             is_nearly_full,
             free_bytes,
             aside_bytes,
+            exempt_bytes,
             is_refilling,
             written,
             metrics,

@@ -51,6 +51,7 @@ impl Directories {
             }
             let before = std::mem::take(&mut chosen);
             for (dirs, waits, exempt_bytes) in by_device.values() {
+                dirs.iter().for_each(|dir| dir.exempt_bytes.set(*exempt_bytes));
                 let Some(mut limit) = self.limit() else { break };
                 limit.deletes &= !waits && dirs.iter().any(|dir| dir.usage.get() >= Usage::Deleting);
                 if !limit.deletes && self.world.store.is_none() {

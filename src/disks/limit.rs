@@ -58,11 +58,13 @@ impl Limit {
         used_bytes(space).saturating_sub(part(space, self.low_percent()))
     }
 
-    /// The usage now, if it was `before` at the last look.
-    pub(super) fn usage(self, space: Space, before: Usage) -> Usage {
+    /// The usage now, if it was `before` at the last look. No records are deleted to make room for `exempt_bytes`.
+    pub(super) fn usage(self, space: Space, exempt_bytes: u64, before: Usage) -> Usage {
         let (used, limit) = (used_bytes(space), self.bytes(space));
         // Refuse halfway between the limit and a full disk. The other half is for writes that are never refused.
-        let refusing_from = if before == Usage::Refusing { limit } else { limit.midpoint(space.total_bytes) };
+        let halfway = limit.midpoint(space.total_bytes);
+        // The refusal must end at a usage that deleting can reach.
+        let refusing_from = if before == Usage::Refusing { halfway.min(limit + exempt_bytes) } else { halfway };
         match self.excess_bytes(space) {
             0 => Usage::Low,
             _ if used < limit && before <= Usage::High => Usage::High,
@@ -89,7 +91,7 @@ mod tests {
     fn usages<const N: usize>(deletes: bool, used_percents: [u64; N]) -> [Usage; N] {
         let (limit, mut usage) = (Limit { percent: 90, deletes }, Low);
         used_percents.map(|used| {
-            usage = limit.usage(Space { total_bytes: 100, free_bytes: 100 - used }, usage);
+            usage = limit.usage(Space { total_bytes: 100, free_bytes: 100 - used }, 0, usage);
             usage
         })
     }
@@ -115,5 +117,13 @@ mod tests {
     #[test]
     fn producers_are_refused_if_deleting_does_not_free_enough() {
         assert_eq!(usages(true, [94, 95, 90, 89]), [Deleting, Refusing, Refusing, Deleting]);
+    }
+
+    #[test]
+    fn a_refusal_ends_although_exempt_files_keep_the_disk_above_its_limit() {
+        let limit = Limit { percent: 50, deletes: true };
+        for (exempt, used, usage) in [(10, 60, Refusing), (10, 59, Deleting), (40, 75, Refusing), (40, 74, Deleting)] {
+            assert_eq!(limit.usage(Space { total_bytes: 100, free_bytes: 100 - used }, exempt, Refusing), usage);
+        }
     }
 }

@@ -115,7 +115,7 @@ impl Directories {
 
 impl Directory {
     fn on_space(&self, space: Space, limit: Option<Limit>) {
-        let usage = limit.map_or(Usage::Low, |limit| limit.usage(space, self.usage.get()));
+        let usage = limit.map_or(Usage::Low, |limit| limit.usage(space, self.exempt_bytes.get(), self.usage.get()));
         self.is_nearly_full.set(space.free_bytes < space.total_bytes / 10);
         self.free_bytes.set(space.free_bytes);
         self.metrics.size.set_size(space.total_bytes as usize);

@@ -240,6 +240,12 @@ fn no_records_are_deleted_to_make_room_for_a_deleted_topic_or_for_what_is_set_as
     });
     assert!(kept > 100 && aside.exists(), "{kept} records are kept");
 
+    // Deleting cannot bring this disk back to its limit, but a refusal must end all the same.
+    for (policy, refusing) in [("refuse", 1.0), ("delete-oldest", 0.0)] {
+        assert_eq!(cluster[1].connect().alter_config((BROKER, ""), SET, "log.dir.usage.policy", policy).0, 0);
+        eventually(LIMIT, policy, || (cluster[3].log_dir_metric("refusing", &dir) == refusing).then_some(()));
+    }
+
     let name = aside.file_name().expect("it has a name").display();
     Manual::open(&bootstrap).with("NAME", name).run("Bringing it back");
     let before = offsets(&bootstrap, "live", 0).0;
