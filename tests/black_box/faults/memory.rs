@@ -50,6 +50,22 @@ fn a_small_request_may_grow_to_more_than_the_memory_when_it_is_recompressed() {
 
 #[test]
 #[ignore = "needs cgroups"]
+fn a_batch_may_not_grow_beyond_the_largest_request() {
+    const MESSAGE_TOO_LARGE: i16 = 10;
+    let cgroup = Cgroup::with_mib(256);
+    let broker = Broker::start_with(cgroup.confine(Options::default().shards(2)));
+    let configs = [("compression.type", "uncompressed"), ("max.message.bytes", "60000000")];
+    create_topic(&broker.bootstrap(), "t", 1, &configs);
+    let mut wire = broker.connect();
+    let answers = [40 * MIB, MIB].map(|bytes| {
+        let records = BatchBuilder::new(0).compression(Compression::Zstd).with(NewRecord::value(&vec![7; bytes]));
+        wire.produce("t", 0, -1, records.build().into()).error_code
+    });
+    assert_eq!(answers, [MESSAGE_TOO_LARGE, 0]);
+}
+
+#[test]
+#[ignore = "needs cgroups"]
 fn shards_take_turns_with_batches_that_are_larger_than_their_share_of_the_memory() {
     let cgroup = Cgroup::with_mib(320);
     let broker = Broker::start_with(cgroup.confine(Options::default().shards(8)));

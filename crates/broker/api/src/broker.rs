@@ -32,7 +32,7 @@ use security::Security;
 use shard::Shard;
 
 pub use batch_checks::LargeBatches;
-pub(crate) use batch_checks::{Admitted, BatchChecks, Recompression, TimeSlice};
+pub(crate) use batch_checks::{BatchChecks, TimeSlice};
 pub(crate) use fetch_sessions::{FetchSessions, SessionKind, SessionMemory};
 pub(crate) use memory::HandlerMemory;
 pub(crate) use mesh::Stopping;

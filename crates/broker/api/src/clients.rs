@@ -40,7 +40,7 @@ impl Clients {
         let connections = Rc::new(Connections::new(memory));
         let broker = Rc::new(Broker {
             fetch_sessions: FetchSessions::new(shard.clone()),
-            batch_checks: BatchChecks::new(config.broker.record_validation_enable, large_batches, metrics.clone()),
+            batch_checks: BatchChecks::new(config.broker.record_validation_enable, large_batches),
             rt,
             shard,
             mesh,

@@ -55,7 +55,7 @@ pub struct ShardMemory {
     /// Budget for large responses other than those of Fetch.
     pub responses: usize,
     /// Budget for what produced batches grow by when the broker recompresses them.
-    pub recompressed: usize,
+    pub recompression: usize,
     /// Budget for the large read buffers of busy connections.
     pub read_buffers: usize,
     /// The kernel may queue this much for a shard's first connection, half of it for its second, and so on.
@@ -135,7 +135,7 @@ const LARGE: ShardMemory = ShardMemory {
     fetched: FETCHED_BYTES_PER_SHARD_MAX,
     decoded: DECODED_BYTES_PER_SHARD_MAX,
     responses: RESPONSE_BYTES_PER_SHARD_MAX,
-    recompressed: PRODUCE_BYTES_PER_SHARD_MAX / 2,
+    recompression: PRODUCE_BYTES_PER_SHARD_MAX / 2,
     read_buffers: 64 * MIB,
     unsent: 128 * MIB,
     replicas: REPLICA_BYTES_PER_SHARD_MAX,
@@ -179,7 +179,7 @@ impl ShardMemory {
             producers: LARGE.producers.min(share / 16),
             decoded: LARGE.decoded.min(share / 8),
             responses: LARGE.responses.min(share / 32),
-            recompressed: LARGE.recompressed.min(share / 32),
+            recompression: LARGE.recompression.min(share / 32),
             read_buffers: LARGE.read_buffers.min(share / 32),
             unsent: LARGE.unsent.min(share / 16),
             fetch_sessions: LARGE.fetch_sessions.min(share / 32),

@@ -150,7 +150,7 @@ impl Caller {
         Caller::here_holding(None)
     }
 
-    /// Like [`Caller::here`]. The permit `held` is kept until the reply, even if nobody waits for that.
+    /// Like [`Caller::here`], but keeps the permit `held` until the call is answered, even if the future is dropped.
     pub fn here_holding<C: Call>(held: Option<Rc<local::Permit>>) -> (Caller, ReplyFuture<C>) {
         let (sender, receiver) = local::oneshot();
         (Caller(ReplyTo::Here(OpenCall { sender, held })), ReplyFuture(receiver, PhantomData))

@@ -173,9 +173,9 @@ metric_set! {
         /// Further large responses wait when the budget holds this many bytes.
         response_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"responses\"}";
         /// The memory that unanswered batches have grown by in their recompression, in bytes.
-        recompressed_memory: Gauge = "chronik_memory_used_bytes{budget=\"recompression\"}";
+        recompression_memory: Gauge = "chronik_memory_used_bytes{budget=\"recompression\"}";
         /// Further batches that may grow wait when the budget holds this many bytes.
-        recompressed_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"recompression\"}";
+        recompression_memory_max: Gauge = "chronik_memory_limit_bytes{budget=\"recompression\"}";
         /// The memory that open connections and their buffers are charged, in bytes.
         connection_memory: Gauge = "chronik_memory_used_bytes{budget=\"connections\"}";
         /// The maximum memory that connections may take, in bytes.

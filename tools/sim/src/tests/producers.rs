@@ -40,21 +40,22 @@ fn batches_that_overtake_an_earlier_one_are_sent_back_for_a_retry() {
 
 /// A quota or a memory budget can hold a request up in the broker as long as the script holds it back here.
 #[test]
-fn a_batch_that_comes_long_after_a_refused_one_is_sent_back_once() {
+fn a_batch_that_comes_long_after_a_refused_one_is_sent_back_once_for_each_refusal() {
     let mut cluster = Cluster::ready(1, &[1]);
     cluster.create_topic(1, &[1], &[]);
     cluster.produce_batch(1, 0, 1);
     let answers = cluster.run(async |console| {
         let (mut wire, mut answers) = (console.connect(1).await.expect("it listens"), Vec::new());
-        for (partition, sequence) in [(9, 0), (0, 1), (0, 1)] {
+        for (partition, sequence) in [(9, 0), (0, 1), (9, 0), (0, 1), (0, 1)] {
             let batch = BatchBuilder::new(0).producer(ProducerId(UNKNOWN), 0, sequence).with(NewRecord::value(b"late"));
             let response = wire.ask(&rpc::produce(TOPIC, partition, batch.build(), ALL), rpc::PRODUCE_VERSION).await;
             answers.push(rpc::produced(response.expect("it answers")).expect("it has one").error_code);
-            console.rt.sleep(Duration::from_secs(12)).await;
+            console.rt.sleep(Duration::from_secs(11)).await;
         }
         answers
     });
-    assert_eq!(answers, [UnknownTopicOrPartition.code(), NotLeaderOrFollower.code(), 0]);
+    let (refused, sent_back) = (UnknownTopicOrPartition.code(), NotLeaderOrFollower.code());
+    assert_eq!(answers, [refused, sent_back, refused, sent_back, 0]);
 }
 
 #[test]

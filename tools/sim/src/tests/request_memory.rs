@@ -120,7 +120,7 @@ fn recompressed_batches_wait_for_their_memory_and_keep_their_order() {
     }
     cluster.pass(5 * SECOND);
     let shards = &cluster.metrics(1).expect("it runs").shards;
-    let budget: i64 = shards.iter().map(|shard| shard.recompressed_memory_max.get()).sum();
+    let budget: i64 = shards.iter().map(|shard| shard.recompression_memory_max.get()).sum();
     let records_in = |partition| cluster.partition_metrics(1, partition).expect("it is open").counters.records_in.get();
     let appended = (records_in(0) + records_in(1) - 2).cast_signed();
     assert!((budget / 4..=budget).contains(&(appended * 1_000_000)), "{appended} batches in {budget} bytes");
@@ -130,7 +130,7 @@ fn recompressed_batches_wait_for_their_memory_and_keep_their_order() {
         assert!(answers.iter().all(|it| it.error_code == 0) && answers.is_sorted_by_key(|it| it.base_offset));
     }
     assert_eq!([0, 1].map(|partition| cluster.log(1, partition).end_offset), [1 + 2 * BATCHES; 2]);
-    cluster.until("the memory is free", |_| shards.iter().all(|shard| shard.recompressed_memory.get() == 0));
+    cluster.until("the memory is free", |_| shards.iter().all(|shard| shard.recompression_memory.get() == 0));
 }
 
 /// Without a controller, acks=-1 gives up on the followers after a second, but must not give up on the leader's disk.

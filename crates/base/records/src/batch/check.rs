@@ -18,7 +18,8 @@ const REFUSED_LISTED_MAX: usize = 1000;
 pub struct Checked {
     /// The header to store with the batch. Its max timestamp matches the records.
     pub header: BatchHeader,
-    /// The records are gzip with several members. Kafka accepts that, but librdkafka reads only the first member.
+    /// The batch cannot be stored as it is. A check finds that for gzip with several members, which Kafka accepts, but
+    /// of which librdkafka reads only the first.
     pub must_be_recompressed: bool,
     /// The size of the batch without compression.
     pub uncompressed_bytes: usize,

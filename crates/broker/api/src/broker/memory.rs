@@ -31,7 +31,7 @@ pub(crate) struct HandlerMemory {
     /// Other responses, if they are larger than their decoded requests.
     pub(crate) responses: Lanes,
     /// What produced batches have grown by in their recompression.
-    pub(crate) recompressed: Budget,
+    pub(crate) recompression: Budget,
     /// Searches of the store for topics to restore, by their number.
     pub(crate) store_searches: Budget,
     /// Long DescribeConfigs responses that are being built, by their number.
@@ -45,7 +45,7 @@ impl HandlerMemory {
             decoded,
             records,
             responses,
-            recompressed: Budget::new(memory.recompressed),
+            recompression: Budget::new(memory.recompression),
             store_searches: Budget::new(1),
             config_lists: Budget::new(1),
         }
@@ -60,8 +60,8 @@ impl HandlerMemory {
             used.set_size(lanes.small.used() + lanes.large.used());
             limit.set_size(lanes.small.total() + lanes.large.total());
         }
-        metrics.recompressed_memory.set_size(self.recompressed.used());
-        metrics.recompressed_memory_max.set_size(self.recompressed.total());
+        metrics.recompression_memory.set_size(self.recompression.used());
+        metrics.recompression_memory_max.set_size(self.recompression.total());
     }
 }
 

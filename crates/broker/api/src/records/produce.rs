@@ -2,7 +2,7 @@
 //!
 //! *Behaviour*: batches are checked here, on the connection's core, and handed to their partitions' shards before the
 //! next request is read. Only the acknowledgements are awaited later, so batches keep their order and do not delay each
-//! other. While a batch is decompressed or compressed again (`broker::batch_checks`), its connection waits.
+//! other. While a batch is decompressed (`broker::batch_checks`) or compressed again (`recompress`), its connection waits.
 //! *Versions*: 3 to 13. 13 names topics by id (KIP-516).
 //! *Not here*: imports (`import`), acks and offsets (`shard::replicas`), the order of responses (`connection`).
 
@@ -11,6 +11,7 @@ mod draft;
 mod handover;
 mod import;
 mod recent;
+mod recompress;
 mod request;
 
 use std::future::Future;
@@ -118,7 +119,8 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     let mut check = Check::new(context, &request, received);
     let acks = check.acks().unwrap_or(Acks::Leader);
     let deadline = received.after(timeout(request.timeout_ms));
-    let mut handover = Handover::new(context, request.counts.partitions, acks, received..deadline);
+    let arrival = session.recent_produces.arrival(received);
+    let mut handover = Handover::new(context, request.counts.partitions, acks, arrival, deadline);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
     let metadata_deadline = session.awaits_topics_until(received);

@@ -97,7 +97,7 @@ impl Rig {
         assert!(served.set(shard.clone()).is_ok());
         let broker = Rc::new(Broker {
             fetch_sessions: FetchSessions::new(shard.clone()),
-            batch_checks: BatchChecks::new(true, crate::LargeBatches::new(u64::MAX, 1), Arc::default()),
+            batch_checks: BatchChecks::new(true, crate::LargeBatches::new(u64::MAX, 1)),
             security: security::Security::start(secured, &Arc::default(), [0; 32]).expect("there are no files"),
             admin: Default::default(),
             login_lines: limits::client_lines(),

@@ -1,6 +1,7 @@
 //! The calls that write, read, find and delete records for clients, and their outcomes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::PartitionMetrics;
@@ -17,13 +18,29 @@ pub struct ShardProduce {
     pub acks: Acks,
     /// Deadline for waiting on other replicas, derived from the request's timeout.
     pub deadline: Monotonic,
-    /// When the request's last byte was read, for the stage histograms.
-    pub received: Monotonic,
-    /// When the connection has lately refused a batch that no shard has seen, and that its client may send again.
-    pub refused_at: Option<Monotonic>,
-    /// When the connection received the oldest request that may be in flight with this one, and may be sent again.
-    pub unstored_since: Option<Monotonic>,
+    pub arrival: Arrival,
     pub parts: Vec<ProducePart>,
+}
+
+/// When a produce request came, and what has become of the requests before it on its connection. A request is known by
+/// the time at which it was received.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival {
+    /// When the request's last byte was read.
+    pub received: Monotonic,
+    /// The oldest request that is not known to be stored, among those that a producer may have in flight with this one.
+    pub unstored_since: Option<Monotonic>,
+    /// The last request with a batch that the connection has refused, and that no shard has seen.
+    pub refused_at: Option<Monotonic>,
+}
+
+impl Arrival {
+    /// Whether the client may have sent this request before it had the response to one that was received `at` that time.
+    pub fn may_be_in_flight_with(&self, at: Monotonic) -> bool {
+        /// Covers clients that use several connections, or have more requests in flight than usual.
+        const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
+        self.unstored_since.is_some_and(|since| since <= at) || self.received.since(at) < RESPONSE_TIME_MAX
+    }
 }
 
 /// One validated batch for one partition.

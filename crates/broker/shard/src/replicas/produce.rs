@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use mesh::Caller;
-use mesh::message::{ProduceError, ProducePart, ShardProduce};
+use mesh::message::{Arrival, ProduceError, ProducePart, ShardProduce};
 use model::{LeaderEpoch, Monotonic, PartitionId, ProducerId};
 use records::batch::{self, BatchHeader};
 use replication::offsets::LogEndOffset;
@@ -37,7 +37,7 @@ pub(crate) use original::RetryComparer;
 use original::RetryComparison;
 pub(crate) use own::ReplicationWaitPurpose;
 use pending::PendingCalls;
-use refusals::{REFUSAL_KEPT_FOR, RecentRefusals};
+use refusals::Refusals;
 use sequence::{Decision, QuestionBeforeAppend, StoredBatchMatch};
 
 /// How long a produce waits for the next flush of its log, even if its request's timeout is shorter. An error would make
@@ -49,11 +49,7 @@ const FLUSH_WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy)]
 struct AppendOptions {
     acks: Acks,
-    /// When the client's connection last refused a batch before any shard saw it, if it did so lately.
-    refused_at: Option<Monotonic>,
-    /// See [`ShardProduce::unstored_since`].
-    unstored_since: Option<Monotonic>,
-    received: Monotonic,
+    arrival: Arrival,
     deadline: Monotonic,
     now: Monotonic,
     now_ms: i64,
@@ -81,7 +77,7 @@ pub(crate) struct Produces {
     /// For each producer in a partition, a batch that waits for the answer to a [`QuestionBeforeAppend`], and behind
     /// that batch the producer's later ones.
     held_until_answered: RefCell<BTreeMap<(PartitionId, ProducerId), Vec<IncomingBatch>>>,
-    refusals: RefCell<RecentRefusals>,
+    refusals: RefCell<Refusals>,
     /// Partitions that the coordinators of transactions must confirm before a held batch is appended.
     pub(crate) enlist_requests: Outbox<EnlistRequest>,
     /// Held batches that the [`RetryComparer`] must compare with stored ones.
@@ -92,20 +88,18 @@ impl Replicas {
     /// Appends the batches of a call, and replies when the `acks` of all are met.
     pub(crate) fn produce(&self, call: ShardProduce, caller: Caller) {
         let begun = self.cx.rt.now();
-        self.cx.metrics.stage_queue(begun.since(call.received));
+        self.cx.metrics.stage_queue(begun.since(call.arrival.received));
         let parts = call.parts.len();
         assert!(parts > 0 && parts <= limits::PRODUCE_PARTS_MAX, "a call of {parts} parts");
         let options = AppendOptions {
             acks: call.acks,
-            refused_at: call.refused_at,
-            unstored_since: call.unstored_since,
-            received: call.received,
+            arrival: call.arrival,
             deadline: call.deadline,
             now: begun,
             now_ms: self.cx.rt.cached_wall_ms(begun),
             retry_comparison: None,
         };
-        let key = self.produces.pending.insert_produce(parts, caller, call.received);
+        let key = self.produces.pending.insert_produce(parts, caller, call.arrival.received);
         let mut dir = None;
         self.update(|table, effects| {
             for (index, part) in call.parts.into_iter().enumerate() {
@@ -298,18 +292,8 @@ impl Produces {
         // Report a batch with a wrong CRC as corrupt, whatever the original error was. Its header may name the wrong
         // producer, and a transient error would be remembered against that producer.
         let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
-        let now = self.cx.rt.now();
-        let is_late = incoming.options.outlasts_refusals(now);
-        self.refusals.borrow_mut().on_refused(part.partition, &part.header, error, now, is_late);
+        self.refusals.borrow_mut().on_refused(part.partition, &part.header, incoming.options.arrival, error);
         self.pending.finish_part(incoming.ticket, Err(error));
-    }
-}
-
-impl AppendOptions {
-    /// Whether the batch comes so long after an earlier request of its connection that the shard may have refused that
-    /// request and forgotten it since.
-    fn outlasts_refusals(&self, now: Monotonic) -> bool {
-        self.unstored_since.is_some_and(|since| now.since(since) >= REFUSAL_KEPT_FOR)
     }
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::publish::Publication;
 use mesh::message::{
-    AwaitCurrent, FetchPart, Fetched, InTransaction, Isolation, MetadataRequest, ProducePart, Request, ShardFetch,
-    ShardProduce, ShardRequest,
+    Arrival, AwaitCurrent, FetchPart, Fetched, InTransaction, Isolation, MetadataRequest, ProducePart, Request,
+    ShardFetch, ShardProduce, ShardRequest,
 };
 use mesh::{Caller, Mesh, ReplyFuture};
 use metadata::change::{
@@ -184,14 +184,8 @@ impl Rig {
         let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
-        let call = ShardProduce {
-            acks: Acks::All,
-            deadline,
-            received,
-            refused_at: None,
-            unstored_since: None,
-            parts: vec![part],
-        };
+        let arrival = Arrival { received, unstored_since: None, refused_at: None };
+        let call = ShardProduce { acks: Acks::All, deadline, arrival, parts: vec![part] };
         self.shard.replicas.produce(call, caller);
         reply
     }

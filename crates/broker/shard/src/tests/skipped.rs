@@ -36,3 +36,17 @@ fn a_producer_may_skip_a_refused_batch_after_a_while() {
     rig.pass(Duration::from_secs(11));
     assert_eq!(produce(&rig, 1), Ok(0));
 }
+
+#[test]
+fn no_batch_overtakes_one_whose_refusal_has_found_no_room() {
+    let rig = Rig::empty(1);
+    let produce = |producer, sequence| {
+        let batch = BatchBuilder::new(0).producer(ProducerId(producer), 0, sequence).with(NewRecord::value(b"value"));
+        rig.run(rig.begin_append(0, batch)).expect("it is answered")[0].map(|it| it.base_offset)
+    };
+    for producer in 0..=9_000 {
+        assert_eq!(produce(producer, 0), Err(ProduceError::UnknownPartition));
+    }
+    rig.create_topic(1, 1, 1 << 20);
+    assert_eq!([1, 0, 1].map(|sequence| produce(9_000, sequence)), [Err(ProduceError::NotLeader), Ok(0), Ok(1)]);
+}

@@ -10,16 +10,16 @@ use mesh::message::{InTransaction, ProduceError, ProducePart};
 use metadata::controller::is_internal_topic;
 use metadata::image::Image;
 use model::{Monotonic, PartitionId, ProducerId, ShardId};
-use records::batch::{BatchHeader, ProducedError, ProducedLimits};
+use records::batch::{BatchHeader, ProducedError};
 use replication::Acks;
-use runtime::local::Permit;
 use shard::{Destination, TopicKey};
 
 use super::draft::Blank;
 use super::handover::Handover;
+use super::recompress::{Recompressed, recompress};
 use super::{Refusal, Request};
 use crate::RequestContext;
-use crate::broker::{Admitted, Broker, Recompression, TimeSlice};
+use crate::broker::TimeSlice;
 use crate::wire::error::KafkaCode;
 
 /// First version in which a transactional batch adds its partition to the transaction (KIP-890).
@@ -90,18 +90,27 @@ impl<'a> Check<'a> {
         // A coordinator acts on a transaction's header before the append, and acks=0 has no answer for a log's refusal.
         let may_leave_crc = self.transaction.is_none() && self.request.acks != 0;
         let admitted = broker.batch_checks.admit(&mut self.slice, sent, &allowed, codec, may_leave_crc);
-        let Admitted { mut header, recompression } = admitted.await.map_err(refuse)?;
-        let (mut batch, mut growth) = (self.request.body.slice_ref(sent), None);
-        if let Some(recompression) = recompression {
+        let checked = admitted.await.map_err(refuse)?;
+        self.of_one_producer(&checked.header)?;
+        if checked.must_be_recompressed {
             // Boxed, because the future of every request would otherwise have the size of this one.
-            let recompressed = Box::pin(recompress(broker, handover, (batch, header), recompression, allowed));
-            (batch, header, growth) = recompressed.await.map_err(refuse)?;
+            let work =
+                Box::pin(recompress(broker, handover, self.request.body.slice_ref(sent), checked, codec, allowed));
+            let Recompressed { batch, header, growth } = work.await.map_err(refuse)?;
+            handover.add(shard, blank, self.accept(partition, batch, header, sent.len()));
+            growth.into_iter().for_each(|growth| handover.hold_growth(shard, growth));
+        } else {
+            let batch = self.request.body.slice_ref(sent);
+            handover.add(shard, blank, self.accept(partition, batch, checked.header, sent.len()));
         }
-        self.of_one_producer(&header)?;
-        self.context.session.usage.count_produced(&header, sent.len());
-        let part = ProducePart { partition, batch, header, transaction: self.transaction.clone() };
-        handover.add(shard, blank, part, growth);
         Ok(())
+    }
+
+    /// Counts a batch for its client, and makes it a part of the call to its shard.
+    #[inline]
+    fn accept(&self, partition: PartitionId, batch: Bytes, header: BatchHeader, sent_bytes: usize) -> ProducePart {
+        self.context.session.usage.count_produced(&header, sent_bytes);
+        ProducePart { partition, batch, header, transaction: self.transaction.clone() }
     }
 
     /// A request in a transaction has a valid id and one producer, so it costs at most one question to the coordinator
@@ -118,26 +127,6 @@ impl<'a> Check<'a> {
         }
         Ok(())
     }
-}
-
-/// Returns the batch to store, its header, and the permit for what it has grown by.
-async fn recompress(
-    broker: &Broker,
-    handover: &mut Handover<'_>,
-    (sent, header): (Bytes, BatchHeader),
-    recompression: Recompression,
-    allowed: ProducedLimits,
-) -> Result<(Bytes, BatchHeader, Option<Permit>), ProducedError> {
-    let sent_bytes = sent.len();
-    // The batch must not grow beyond what the shard's memory allows for a request.
-    let batch_bytes_max = allowed.batch_bytes_max.min(broker.shard.cx.memory.produce_request_max);
-    let allowed = ProducedLimits { batch_bytes_max, ..allowed };
-    let mut growth = handover.reserve_growth(recompression.growth_bytes_max).await;
-    let (batch, header) = broker.batch_checks.recompress(&broker.rt, (sent, header), recompression, allowed).await?;
-    if let Some(growth) = &mut growth {
-        growth.resize(batch.len().saturating_sub(sent_bytes));
-    }
-    Ok((batch, header, growth))
 }
 
 #[inline]

@@ -5,11 +5,10 @@
 //! that budget, so the wait depends on no other waiting request, and on no client.
 //! *Why* a request may take several calls for a shard: its batches may grow by more than the whole budget.
 
-use std::ops::Range;
 use std::rc::Rc;
 
 use mesh::ReplyFuture;
-use mesh::message::{ProducePart, ShardProduce};
+use mesh::message::{Arrival, ProducePart, ShardProduce};
 use model::{Monotonic, PartitionId, ShardId};
 use replication::Acks;
 use runtime::local::Permit;
@@ -31,9 +30,8 @@ pub(super) struct ShardCall {
 pub(super) struct Handover<'a> {
     context: &'a RequestContext,
     acks: Acks,
-    received: Monotonic,
+    arrival: Arrival,
     deadline: Monotonic,
-    refused_at: Option<Monotonic>,
     /// How many parts a shard probably gets.
     share: usize,
     /// The calls that are not made yet, in the order of their shards.
@@ -50,15 +48,19 @@ struct PlannedCall {
 }
 
 impl<'a> Handover<'a> {
-    /// `lifetime` runs from the arrival of the request to its deadline.
     #[inline]
-    pub(super) fn new(context: &'a RequestContext, partitions: usize, acks: Acks, lifetime: Range<Monotonic>) -> Self {
+    pub(super) fn new(
+        context: &'a RequestContext,
+        partitions: usize,
+        acks: Acks,
+        arrival: Arrival,
+        deadline: Monotonic,
+    ) -> Self {
         Handover {
             context,
             acks,
-            received: lifetime.start,
-            deadline: lifetime.end,
-            refused_at: context.session.recent_produces.refused_at(lifetime.start),
+            arrival,
+            deadline,
             share: partitions.div_ceil(context.broker.shards),
             planned: SmallVec::new(),
             calls: SmallVec::new(),
@@ -70,7 +72,7 @@ impl<'a> Handover<'a> {
         if bytes == 0 {
             return None;
         }
-        let budget = &self.context.broker.memory.recompressed;
+        let budget = &self.context.broker.memory.recompression;
         if let Some(permit) = budget.try_acquire(bytes) {
             return Some(permit);
         }
@@ -79,21 +81,28 @@ impl<'a> Handover<'a> {
     }
 
     #[inline]
-    pub(super) fn add(&mut self, shard: ShardId, blank: Blank, part: ProducePart, growth: Option<Permit>) {
+    pub(super) fn add(&mut self, shard: ShardId, blank: Blank, part: ProducePart) {
+        let call = self.planned_call(shard);
+        call.slots.push((blank, part.partition));
+        call.parts.push(part);
+    }
+
+    /// Keeps the permit for the batch that was last added for `shard`, until that shard replies.
+    pub(super) fn hold_growth(&mut self, shard: ShardId, growth: Permit) {
+        match &mut self.planned_call(shard).growth {
+            Some(held) => held.resize(held.bytes() + growth.bytes()),
+            none => *none = Some(growth),
+        }
+    }
+
+    #[inline]
+    fn planned_call(&mut self, shard: ShardId) -> &mut PlannedCall {
         let index = self.planned.binary_search_by_key(&shard, |call| call.shard).unwrap_or_else(|index| {
             let (slots, parts) = (Slots::with_capacity(self.share), Vec::with_capacity(self.share));
             self.planned.insert(index, PlannedCall { shard, slots, parts, growth: None });
             index
         });
-        let call = &mut self.planned[index];
-        call.slots.push((blank, part.partition));
-        call.parts.push(part);
-        if let Some(growth) = growth {
-            match &mut call.growth {
-                Some(held) => held.resize(held.bytes() + growth.bytes()),
-                None => call.growth = Some(growth),
-            }
-        }
+        &mut self.planned[index]
     }
 
     /// Hands over the remaining batches, and returns all calls.
@@ -104,14 +113,13 @@ impl<'a> Handover<'a> {
     }
 
     fn call_shards(&mut self) {
-        let Handover { context, received, deadline, refused_at, .. } = *self;
+        let Handover { context, arrival, deadline, .. } = *self;
         let RequestContext { broker, session, .. } = context;
         let acks = match self.acks {
             // Only its followers can tell such a broker that it still leads.
             Acks::Leader if broker.is_outdated() => Acks::All,
             acks => acks,
         };
-        let unstored_since = session.recent_produces.unstored_since();
         self.calls.reserve(self.planned.len());
         let together = broker.mesh.call_group(self.planned.len());
         for PlannedCall { shard, slots, parts, growth } in std::mem::take(&mut self.planned) {
@@ -119,7 +127,7 @@ impl<'a> Handover<'a> {
             if shard != broker.shard.cx.id {
                 session.on_remote_produce();
             }
-            let call = ShardProduce { acks, deadline, received, refused_at, unstored_since, parts };
+            let call = ShardProduce { acks, deadline, arrival, parts };
             self.calls
                 .push(ShardCall { slots, call: broker.ask_in_group(&together, shard, call, growth.map(Rc::new)) });
         }

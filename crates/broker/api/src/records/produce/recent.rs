@@ -5,18 +5,16 @@
 //! client has sent it directly behind a refused one.
 
 use std::cell::Cell;
-use std::time::Duration;
 
+use mesh::message::Arrival;
 use model::Monotonic;
 
 /// An idempotent producer has at most five requests in flight.
 const EARLIER_IN_FLIGHT_MAX: usize = 4;
-/// For so long after a refusal by the connection, every request may have been sent before the client learned of it.
-const REFUSAL_NEWS_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct RecentProduces {
-    /// When a batch was last refused before any shard saw it.
+    /// When the last request was received with a batch that was refused before any shard saw it.
     refused_at: Cell<Option<Monotonic>>,
     count: Cell<usize>,
     /// By their numbers, when the last requests were received; `None` once all batches of a request are stored.
@@ -28,13 +26,14 @@ pub(crate) struct RecentProduces {
 pub(super) struct RequestNumber(usize);
 
 impl RecentProduces {
-    pub(super) fn on_batch_refused(&self, now: Monotonic) {
-        self.refused_at.set(Some(now));
+    /// What a shard must know about a request that has just been `received`.
+    pub(super) fn arrival(&self, received: Monotonic) -> Arrival {
+        let unstored_since = self.unstored.iter().filter_map(Cell::get).min();
+        Arrival { received, unstored_since, refused_at: self.refused_at.get() }
     }
 
-    /// When a batch was refused, if the client may have sent its present request before it learned of that.
-    pub(super) fn refused_at(&self, now: Monotonic) -> Option<Monotonic> {
-        self.refused_at.get().filter(|at| now.since(*at) < REFUSAL_NEWS_TIME)
+    pub(super) fn on_batch_refused(&self, received: Monotonic) {
+        self.refused_at.set(Some(received));
     }
 
     pub(super) fn on_handed_over(&self, received: Monotonic) -> RequestNumber {
@@ -48,11 +47,6 @@ impl RecentProduces {
             self.unstored[number % EARLIER_IN_FLIGHT_MAX].set(None);
         }
     }
-
-    /// When the oldest request was received that may be in flight with the next one, and is not known to be stored.
-    pub(super) fn unstored_since(&self) -> Option<Monotonic> {
-        self.unstored.iter().filter_map(Cell::get).min()
-    }
 }
 
 #[cfg(test)]
@@ -62,13 +56,14 @@ mod tests {
     #[test]
     fn a_request_counts_until_it_is_stored_or_four_others_have_followed() {
         let recent = RecentProduces::default();
+        let unstored_since = || recent.arrival(Monotonic(9)).unstored_since;
         recent.on_stored(recent.on_handed_over(Monotonic(0)));
-        assert_eq!(recent.unstored_since(), None);
+        assert_eq!(unstored_since(), None);
         let numbers = [1, 2, 3, 4].map(|time| recent.on_handed_over(Monotonic(time)));
-        assert_eq!(recent.unstored_since(), Some(Monotonic(1)));
+        assert_eq!(unstored_since(), Some(Monotonic(1)));
         recent.on_handed_over(Monotonic(5));
-        assert_eq!(recent.unstored_since(), Some(Monotonic(2)));
+        assert_eq!(unstored_since(), Some(Monotonic(2)));
         numbers.into_iter().for_each(|number| recent.on_stored(number));
-        assert_eq!(recent.unstored_since(), Some(Monotonic(5)));
+        assert_eq!(unstored_since(), Some(Monotonic(5)));
     }
 }

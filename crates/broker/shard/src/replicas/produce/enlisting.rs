@@ -41,8 +41,8 @@ impl Produces {
         let partition = batch.part.partition;
         let producer = producer_of(&batch.part);
         let options = batch.options;
-        let earliest = options.received.after(limits::ENLISTING_MIN);
-        let latest = options.received.after(limits::ENLISTING_MAX);
+        let earliest = options.arrival.received.after(limits::ENLISTING_MIN);
+        let latest = options.arrival.received.after(limits::ENLISTING_MAX);
         let until = options.deadline.clamp(earliest, latest);
         let guard =
             table.get(partition).ok_or(ProduceError::NotLeader).and_then(|replica| replica.enlist_guard(producer));

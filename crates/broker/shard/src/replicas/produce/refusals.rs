@@ -1,47 +1,49 @@
 //! Remembers the batches that were refused with a transient error, until their producers have sent them again.
 //!
-//! *Not here*: how a remembered refusal affects the producer's later batches (`sequence`).
+//! *Invariants*: no refusal is lost without a trace. If there is no room for one, the time of its request is kept.
+//! *Not here*: how a refusal affects the producer's later batches (`sequence`).
 
 use std::time::Duration;
 
 use hashbrown::HashMap;
-use mesh::message::ProduceError;
+use mesh::message::{Arrival, ProduceError};
 use model::transaction::EnlistError;
-use model::{Monotonic, PartitionId};
+use model::{Monotonic, PartitionId, ProducerId};
 use records::batch::BatchHeader;
 use storage::producers::sequence_distance;
 
-/// How long a refusal is remembered: long enough for the batches sent after the refused one to arrive, unless their
-/// connection is held up.
-pub(super) const REFUSAL_KEPT_FOR: Duration = Duration::from_secs(10);
-/// The same for a connection that has been held up for longer than that. Its retry will be as late, and would otherwise
-/// be asked for again and again. By default, Java's producer gives a batch up after this time.
-const LATE_REFUSAL_KEPT_FOR: Duration = Duration::from_secs(120);
-/// Minimum interval between purges of expired refusals.
-const PURGE_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum number of refusals that a shard remembers. They then take about 700 KiB.
+/// The maximum number of refusals that a shard remembers. They then take about 1 MiB.
 const REMEMBERED_REFUSALS_MAX: usize = 8_192;
+/// A refusal makes room for another only at this age, so that it is still there when the retry comes.
+const KEPT_AT_LEAST: Duration = Duration::from_secs(10);
+/// Minimum interval between two searches for such refusals.
+const PURGE_INTERVAL: Duration = Duration::from_secs(1);
+/// A corrupt batch is remembered under this id. It may be any producer's, because its header cannot be trusted.
+const ANY_PRODUCER: ProducerId = ProducerId(-1);
 
 /// The earliest refused batch that a producer has yet to send again to a partition.
+#[derive(Clone, Copy)]
 struct StoredRefusal {
     producer_epoch: i16,
     base_sequence: i32,
     error: ProduceError,
-    /// When the producer was first refused.
-    first_refused_at: Monotonic,
-    /// When the refusal is forgotten.
-    expires_at: Monotonic,
+    count: u8,
+    /// When the producer's first refused request was received.
+    first_received: Monotonic,
+    /// When the batch was last received.
+    received: Monotonic,
 }
 
-/// What the recent refusals in a partition say about an incoming batch.
+/// What the refusals of requests that may be in flight with a batch say about it. Refusals from before the batch was
+/// itself refused do not count: its client has seen them, and has sent their batches again before this one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RefusalFacts {
     /// The remembered refusal of the batch's producer, if there is one.
     pub(super) producer_refusal: Option<Refusal>,
-    /// The time since the partition got a corrupt batch, if it got one lately.
-    pub(super) since_corrupt_batch: Option<Duration>,
-    /// Whether the shard remembers so many refusals that it has no room for another.
-    pub(super) is_at_capacity: bool,
+    /// The connection has refused a batch, or the partition a corrupt one. Its producer is not known.
+    pub(super) follows_anonymous_refusal: bool,
+    /// The shard has refused a batch, and has had no room to remember which.
+    pub(super) follows_forgotten_refusal: bool,
 }
 
 /// A refused batch that its producer has yet to send again.
@@ -49,6 +51,8 @@ pub(super) struct RefusalFacts {
 pub(super) struct Refusal {
     pub(super) base_sequence: i32,
     pub(super) error: ProduceError,
+    /// How often the producer's earliest batch has been refused.
+    pub(super) count: u8,
     /// The time since the producer was first refused.
     pub(super) since_first_refusal: Duration,
 }
@@ -59,161 +63,128 @@ impl Refusal {
     }
 }
 
-/// Recent refusals, by partition and producer.
+/// Refusals by partition and producer.
 #[derive(Default)]
-pub(super) struct RecentRefusals {
-    refused: HashMap<(PartitionId, i64), StoredRefusal, foldhash::fast::FixedState>,
-    /// The earliest time for the next purge of expired refusals.
+pub(super) struct Refusals {
+    refused: HashMap<(PartitionId, ProducerId), StoredRefusal, foldhash::fast::FixedState>,
+    /// When the latest request was received whose refusal is missing from `refused` for lack of room.
+    forgotten_at: Option<Monotonic>,
     next_purge: Option<Monotonic>,
-    /// When each partition last got a corrupt batch. Such a batch may be any producer's, because its header cannot be
-    /// trusted.
-    last_corrupt_batch_at: crate::Map<PartitionId, Monotonic>,
 }
 
-impl RecentRefusals {
-    /// Remembers that a batch was refused, if the error is transient and no earlier batch of its producer is
-    /// remembered. `is_late`: its connection has been held up.
-    pub(super) fn on_refused(
-        &mut self,
-        id: PartitionId,
-        batch: &BatchHeader,
-        error: ProduceError,
-        now: Monotonic,
-        is_late: bool,
-    ) {
-        let RefusalFacts { producer_refusal, is_at_capacity, .. } = self.facts_about(id, batch, now);
+impl Refusals {
+    /// Remembers that a batch was refused, if its producer will send it again and no earlier batch of it is remembered.
+    pub(super) fn on_refused(&mut self, id: PartitionId, batch: &BatchHeader, arrival: Arrival, error: ProduceError) {
+        let Arrival { received, .. } = arrival;
+        let BatchHeader { producer_id, producer_epoch, base_sequence, .. } = *batch;
+        let mut refusal =
+            StoredRefusal { producer_epoch, base_sequence, error, count: 1, first_received: received, received };
         if error == ProduceError::Corrupt {
-            self.last_corrupt_batch_at.insert(id, now);
+            // The requests of different connections may reach the shard in another order than they were received in.
+            refusal.received = self.corrupt_batch_at(id).map_or(received, |earlier| earlier.max(received));
+            return self.remember((id, ANY_PRODUCER), refusal);
         }
-        let is_transient = match error {
-            ProduceError::NotLeader
-            | ProduceError::UnknownPartition
-            | ProduceError::NotEnoughReplicas
-            | ProduceError::NotEnlisted(EnlistError::Unavailable | EnlistError::Ending)
-            | ProduceError::Importing
-            | ProduceError::Storage => true,
-            ProduceError::NotEnoughReplicasAfterAppend
-            | ProduceError::TimedOut
-            | ProduceError::Corrupt
-            | ProduceError::NotEnlisted(_)
-            | ProduceError::TooManyTransactions
-            | ProduceError::CoordinatorFenced
-            | ProduceError::OutOfOrderSequence
-            | ProduceError::UncertainSequence
-            | ProduceError::InvalidProducerEpoch
-            | ProduceError::InvalidTransactionState => false,
-        };
-        if batch.producer_id.0 < 0
-            || !is_transient
-            || is_at_capacity
-            || producer_refusal.is_some_and(|it| it.precedes(batch))
-        {
+        if producer_id.0 < 0 || !is_transient(error) {
             return;
         }
-        let producer_epoch = batch.producer_epoch;
-        let base_sequence = batch.base_sequence;
-        let first_refused_at = self.unexpired_refusal(id, batch, now).map_or(now, |earlier| earlier.first_refused_at);
-        // Long-lived entries must leave room for the usual ones.
-        let has_room = self.refused.len() < REMEMBERED_REFUSALS_MAX / 2;
-        let kept_for = if is_late && has_room { LATE_REFUSAL_KEPT_FOR } else { REFUSAL_KEPT_FOR };
-        let refused =
-            StoredRefusal { producer_epoch, base_sequence, error, first_refused_at, expires_at: now.after(kept_for) };
-        self.refused.insert((id, batch.producer_id.0), refused);
+        if let Some(earlier) = self.of_producer(id, batch, arrival) {
+            if sequence_distance(earlier.base_sequence, base_sequence) > 0 {
+                return;
+            }
+            (refusal.count, refusal.first_received) = (earlier.count.saturating_add(1), earlier.first_received);
+        }
+        self.remember((id, producer_id), refusal);
     }
 
-    /// Returns what the recent refusals say about an incoming batch.
-    pub(super) fn facts_about(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> RefusalFacts {
-        self.purge(now);
-        let refusal = |it: &StoredRefusal| Refusal {
-            base_sequence: it.base_sequence,
-            error: it.error,
-            since_first_refusal: now.since(it.first_refused_at),
-        };
+    pub(super) fn facts_about(&self, id: PartitionId, batch: &BatchHeader, arrival: Arrival) -> RefusalFacts {
+        let own = self.of_producer(id, batch, arrival);
+        let counts = |at: Monotonic| arrival.may_be_in_flight_with(at) && own.is_none_or(|own| own.received <= at);
         RefusalFacts {
-            producer_refusal: self.unexpired_refusal(id, batch, now).map(refusal),
-            since_corrupt_batch: self
-                .last_corrupt_batch_at
-                .get(&id)
-                .map(|at| now.since(*at))
-                .filter(|time| *time < REFUSAL_KEPT_FOR),
-            is_at_capacity: self.refused.len() >= REMEMBERED_REFUSALS_MAX,
+            producer_refusal: own.map(|own| Refusal {
+                base_sequence: own.base_sequence,
+                error: own.error,
+                count: own.count,
+                since_first_refusal: arrival.received.since(own.first_received),
+            }),
+            follows_anonymous_refusal: arrival.refused_at.max(self.corrupt_batch_at(id)).is_some_and(counts),
+            follows_forgotten_refusal: self.forgotten_at.is_some_and(counts),
         }
     }
 
     /// Whether a refusal of the batch's producer is remembered.
-    pub(super) fn has_refused_producer(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> bool {
-        !self.refused.is_empty() && self.unexpired_refusal(id, batch, now).is_some()
+    pub(super) fn has_refused_producer(&self, id: PartitionId, batch: &BatchHeader) -> bool {
+        !self.refused.is_empty() && batch.producer_id.0 >= 0 && self.refused.contains_key(&(id, batch.producer_id))
     }
 
     /// Forgets the producer's refusal because this batch, which is the refused one or a later one, is in the log
     /// already.
-    pub(super) fn on_duplicate_found(&mut self, id: PartitionId, batch: &BatchHeader, now: Monotonic) {
-        if self
-            .unexpired_refusal(id, batch, now)
-            .is_some_and(|it| sequence_distance(it.base_sequence, batch.base_sequence) >= 0)
-        {
-            self.refused.remove(&(id, batch.producer_id.0));
+    pub(super) fn on_duplicate_found(&mut self, id: PartitionId, batch: &BatchHeader) {
+        let is_answered = |it: &StoredRefusal| {
+            it.producer_epoch == batch.producer_epoch && sequence_distance(it.base_sequence, batch.base_sequence) >= 0
+        };
+        if self.refused.get(&(id, batch.producer_id)).is_some_and(is_answered) {
+            self.on_appended(id, batch);
         }
     }
 
     /// Forgets the producer's refusal because this batch was appended, so all batches before it have been sent again.
     pub(super) fn on_appended(&mut self, id: PartitionId, batch: &BatchHeader) {
-        if !self.refused.is_empty() {
-            self.refused.remove(&(id, batch.producer_id.0));
+        if !self.refused.is_empty() && batch.producer_id.0 >= 0 {
+            self.refused.remove(&(id, batch.producer_id));
         }
     }
 
-    fn purge(&mut self, now: Monotonic) {
-        if self.next_purge.is_none_or(|next| now >= next) {
-            self.refused.retain(|_, refused| now < refused.expires_at);
+    fn of_producer(&self, id: PartitionId, batch: &BatchHeader, arrival: Arrival) -> Option<StoredRefusal> {
+        let stored = self.refused.get(&(id, batch.producer_id)).filter(|_| batch.producer_id.0 >= 0)?;
+        (stored.producer_epoch == batch.producer_epoch && arrival.may_be_in_flight_with(stored.received))
+            .then_some(*stored)
+    }
+
+    fn corrupt_batch_at(&self, id: PartitionId) -> Option<Monotonic> {
+        self.refused.get(&(id, ANY_PRODUCER)).map(|it| it.received)
+    }
+
+    fn remember(&mut self, key: (PartitionId, ProducerId), refusal: StoredRefusal) {
+        if self.refused.contains_key(&key) || self.make_room(refusal.received) {
+            self.refused.insert(key, refusal);
+        } else {
+            self.forgotten_at = self.forgotten_at.max(Some(refusal.received));
+        }
+    }
+
+    /// Returns whether there is room for another refusal.
+    fn make_room(&mut self, now: Monotonic) -> bool {
+        if self.refused.len() >= REMEMBERED_REFUSALS_MAX && self.next_purge.is_none_or(|next| now >= next) {
+            let old = self.refused.extract_if(|_, refusal| now.since(refusal.received) >= KEPT_AT_LEAST);
+            self.forgotten_at = self.forgotten_at.max(old.map(|(_, refusal)| refusal.received).max());
             self.refused.shrink_to_fit();
-            self.last_corrupt_batch_at.retain(|_, at| now.since(*at) < REFUSAL_KEPT_FOR);
             self.next_purge = Some(now.after(PURGE_INTERVAL));
         }
+        self.refused.len() < REMEMBERED_REFUSALS_MAX
     }
+}
 
-    fn unexpired_refusal(&self, id: PartitionId, batch: &BatchHeader, now: Monotonic) -> Option<&StoredRefusal> {
-        self.refused
-            .get(&(id, batch.producer_id.0))
-            .filter(|it| it.producer_epoch == batch.producer_epoch && now < it.expires_at)
+/// Whether the batch was not appended, and its producer will send it again.
+fn is_transient(error: ProduceError) -> bool {
+    match error {
+        ProduceError::NotLeader
+        | ProduceError::UnknownPartition
+        | ProduceError::NotEnoughReplicas
+        | ProduceError::NotEnlisted(EnlistError::Unavailable | EnlistError::Ending)
+        | ProduceError::Importing
+        | ProduceError::Corrupt
+        | ProduceError::Storage => true,
+        ProduceError::NotEnoughReplicasAfterAppend
+        | ProduceError::TimedOut
+        | ProduceError::NotEnlisted(_)
+        | ProduceError::TooManyTransactions
+        | ProduceError::CoordinatorFenced
+        | ProduceError::OutOfOrderSequence
+        | ProduceError::UncertainSequence
+        | ProduceError::InvalidProducerEpoch
+        | ProduceError::InvalidTransactionState => false,
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use model::{LeaderEpoch, ProducerId, TopicId};
-
-    use super::*;
-
-    #[test]
-    fn a_producers_wait_counts_from_its_first_refusal_until_it_is_forgotten() {
-        let mut refusals = RecentRefusals::default();
-        let id = PartitionId { topic_id: TopicId(Default::default()), partition: 0 };
-        let batch = |base_sequence| BatchHeader {
-            producer_id: ProducerId(1),
-            base_sequence,
-            ..BatchHeader::gap(0..1, LeaderEpoch(0))
-        };
-        let since_first_refusal = [0, 3, 11, 21].map(|seconds| {
-            let now = Monotonic(0).after(Duration::from_secs(seconds));
-            refusals.on_refused(id, &batch(1), ProduceError::NotLeader, now, false);
-            refusals.facts_about(id, &batch(2), now).producer_refusal.unwrap().since_first_refusal.as_secs()
-        });
-        assert_eq!(since_first_refusal, [0, 3, 11, 0]);
-    }
-
-    #[test]
-    fn late_refusals_are_kept_longer_but_take_at_most_half_of_the_room() {
-        let mut refusals = RecentRefusals::default();
-        let id = PartitionId { topic_id: TopicId(Default::default()), partition: 0 };
-        let batch =
-            |producer| BatchHeader { producer_id: ProducerId(producer), ..BatchHeader::gap(0..1, LeaderEpoch(0)) };
-        for producer in 0..REMEMBERED_REFUSALS_MAX as i64 {
-            refusals.on_refused(id, &batch(producer), ProduceError::NotLeader, Monotonic(0), true);
-        }
-        for (time, left) in [(REFUSAL_KEPT_FOR, REMEMBERED_REFUSALS_MAX / 2), (LATE_REFUSAL_KEPT_FOR, 0)] {
-            refusals.purge(Monotonic(0).after(time));
-            assert_eq!(refusals.refused.len(), left);
-        }
-    }
-}
+mod tests;

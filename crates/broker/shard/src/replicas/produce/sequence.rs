@@ -12,17 +12,17 @@
 //!    and duplicate the batches that other brokers have written. And if the log does not know the producer, the second
 //!    batch would be appended before the first. So the second gets the same error, and the producer sends both again.
 //!
+//!    The leader may know of a refusal, but not whose batch it was (`refusals`). It then sends the batch back once. A
+//!    client repeats its batches in their order, so if the same batch comes first again, none is missing before it.
+//!
 //!    The first request may also have gone to a former leader. Java's client does not wait for its answer before it sends
 //!    the second to the new leader. librdkafka does, but one of its threads may send the second while another has yet to
-//!    queue the first again. So a new leader asks for retries before it believes a gap, or a first batch in mid-sequence.
-//!    Every leader does so for such a first batch if its connection has refused an earlier one, for example as too
-//!    large, or if its partition has refused a corrupt one. It does so for both if the batch was held up until a refusal
-//!    of an earlier one may be forgotten.
+//!    queue the first again. So a new leader asks for retries for a while before it believes a gap, or a first batch in
+//!    mid-sequence.
 //!
 //! *Invariants*: a batch with the sequence number that the log expects is refused here only if it is its producer's
-//! first since an undeletion. Retries end after some seconds, so that a producer that has really lost a batch gets the
-//! error for a gap. If the missing batch of an unknown producer comes later than that, it is stored after the batch that
-//! overtook it.
+//! first since an undeletion. The retries end, so that a producer that has really lost a batch gets the error for a gap.
+//! If the missing batch of an unknown producer comes later than that, it is stored after the batch that overtook it.
 
 mod facts;
 #[cfg(test)]
@@ -34,11 +34,13 @@ use mesh::message::ProduceError;
 use records::batch::BatchHeader;
 use storage::producers::{ProducerVerdict, SequenceError, sequence_distance};
 
-use super::refusals::{REFUSAL_KEPT_FOR, RefusalFacts};
+use super::refusals::RefusalFacts;
 
-/// For how long a leader answers a gap in a producer's sequence numbers with a retriable error, in case the missing
+/// For how long a new leader answers a gap in a producer's sequence numbers with a retriable error, in case the missing
 /// batch still comes. Even on a busy machine, the client has had time to send that batch by then.
 const SEQUENCE_GAP_WAIT: Duration = Duration::from_secs(2);
+/// How often a batch is sent back for refusals that may be other producers'. They could otherwise keep it out for ever.
+const RETRIES_FOR_OTHERS_MAX: u8 = 10;
 
 /// What the log's producer table says about a batch.
 type ProducerTableVerdict = Result<ProducerVerdict, SequenceError>;
@@ -108,10 +110,6 @@ struct UndeletionFacts {
 struct OvertakingFacts {
     /// The leadership is so recent that the producer may still have a request in flight to the former leader.
     is_leader_new: bool,
-    /// An earlier request of the connection may have been refused so long ago that `refusals` no longer shows it.
-    outlasts_refusals: bool,
-    /// The time since the connection refused a batch that no shard has seen, if it has lately done so.
-    since_refusal_by_connection: Option<Duration>,
     refusals: RefusalFacts,
 }
 
@@ -209,27 +207,13 @@ impl OvertakingFacts {
     /// Returns a transient error if the batch should be sent again, because an earlier batch of its producer may be
     /// missing. `is_uncertain` means that the producer table does not know which sequence number comes next.
     fn retry_error(&self, batch: &BatchHeader, is_uncertain: bool) -> Option<ProduceError> {
-        let RefusalFacts { producer_refusal, since_corrupt_batch, is_at_capacity } = self.refusals;
-        if let Some(error) = self.earlier_batch_error(batch) {
-            return Some(error);
-        }
-        let since_refused = since_corrupt_batch.into_iter().chain(self.since_refusal_by_connection).min();
-        let may_overtake = self.is_leader_new || self.outlasts_refusals || (is_uncertain && since_refused.is_some());
-        // Ask for retries for longer if a batch was refused recently, because that batch may be the missing one. The
-        // time is still limited, so that refusals of other producers' batches cannot prolong it for ever.
-        let wait = if since_refused.is_some_and(|time| time < SEQUENCE_GAP_WAIT) {
-            REFUSAL_KEPT_FOR
-        } else {
-            SEQUENCE_GAP_WAIT
-        };
-        if !may_overtake
-            || batch.base_sequence == 0
-            || producer_refusal.is_some_and(|refusal| refusal.since_first_refusal >= wait)
-        {
-            return None;
-        }
-        // If the table of refusals is full, ask for a retry only if the producer has an entry there already. Without an
-        // entry, the leader could not tell how long it has been asking, and would ask for ever.
-        if is_at_capacity { producer_refusal.map(|refusal| refusal.error) } else { Some(ProduceError::NotLeader) }
+        let RefusalFacts { producer_refusal, follows_anonymous_refusal, follows_forgotten_refusal } = self.refusals;
+        // A gap behind an anonymous refusal gets the usual error, because most such batches never come again.
+        let follows_refusal = follows_forgotten_refusal || (follows_anonymous_refusal && is_uncertain);
+        let awaits_refused = follows_refusal && producer_refusal.is_none_or(|it| it.count < RETRIES_FOR_OTHERS_MAX);
+        let awaits_redirected =
+            self.is_leader_new && producer_refusal.is_none_or(|it| it.since_first_refusal < SEQUENCE_GAP_WAIT);
+        let may_overtake = batch.base_sequence != 0 && (awaits_refused || awaits_redirected);
+        self.earlier_batch_error(batch).or(may_overtake.then_some(ProduceError::NotLeader))
     }
 }

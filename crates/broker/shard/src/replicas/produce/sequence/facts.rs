@@ -39,7 +39,7 @@ impl Produces {
             SequenceFacts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..SequenceFacts::default() };
         // Nearly every batch is in order, and its decision needs none of these lookups.
         let is_in_order = matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent));
-        if !is_in_order || self.refusals.borrow().has_refused_producer(part.partition, &part.header, options.now) {
+        if !is_in_order || self.refusals.borrow().has_refused_producer(part.partition, &part.header) {
             facts.is_transaction_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
             facts.undeletion = self.undeletion_facts(replica, part.header.producer_id, options);
@@ -79,21 +79,16 @@ impl Produces {
     }
 
     fn overtaking_facts(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> OvertakingFacts {
-        let AppendOptions { now, refused_at, .. } = options;
+        let AppendOptions { now, arrival, .. } = options;
         if self.cx.config.injected.append_overtaking_batches.is_on() {
             return OvertakingFacts::default();
         }
-        let mut refusals = self.refusals.borrow_mut().facts_about(part.partition, &part.header, now);
+        let mut refusals = self.refusals.borrow().facts_about(part.partition, &part.header, arrival);
         if self.cx.config.injected.overtake_corrupt_batches.is_on() {
-            refusals.since_corrupt_batch = None;
+            refusals.follows_anonymous_refusal = false;
         }
         let is_leader_new =
             matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_REQUEST_TIMEOUT, now));
-        OvertakingFacts {
-            is_leader_new,
-            outlasts_refusals: options.outlasts_refusals(now),
-            since_refusal_by_connection: refused_at.map(|at| now.since(at)),
-            refusals,
-        }
+        OvertakingFacts { is_leader_new, refusals }
     }
 }

@@ -71,12 +71,12 @@ fn a_transaction_begins_with_its_coordinator_and_in_version_2_at_0() {
 fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
     let none = SequenceFacts::default();
     let new_leader = with(none, |it| it.overtaking.is_leader_new = true);
-    let late = with(none, |it| it.overtaking.outlasts_refusals = true);
-    let too_large = with(none, |it| it.overtaking.since_refusal_by_connection = Some(Duration::ZERO));
-    let corrupt =
-        |seconds| with(none, |it| it.overtaking.refusals.since_corrupt_batch = Some(Duration::from_secs(seconds)));
-    let refused = |facts, base_sequence, seconds| {
-        let refusal = Refusal { base_sequence, error: Storage, since_first_refusal: Duration::from_secs(seconds) };
+    let anonymous = with(none, |it| it.overtaking.refusals.follows_anonymous_refusal = true);
+    let forgotten = with(none, |it| it.overtaking.refusals.follows_forgotten_refusal = true);
+    // The producer tries once a second.
+    let refused = |facts, base_sequence, seconds: u8| {
+        let since_first_refusal = Duration::from_secs(seconds.into());
+        let refusal = Refusal { base_sequence, error: Storage, count: seconds, since_first_refusal };
         with(facts, |it| it.overtaking.refusals.producer_refusal = Some(refusal))
     };
     check(&[
@@ -90,16 +90,13 @@ fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
         ("nothing precedes 0", 0, FIRST, new_leader, Append),
         ("still waiting", 9, FIRST, refused(new_leader, 9, 1), Retry(NotLeader)),
         ("waited in vain", 9, FIRST, refused(new_leader, 9, 2), Append),
-        ("no room", 9, FIRST, with(new_leader, |it| it.overtaking.refusals.is_at_capacity = true), Append),
-        ("late, unknown", 9, FIRST, late, Retry(NotLeader)),
-        ("late, gap", 9, instead_of_5(9), late, Retry(NotLeader)),
-        ("late again", 9, FIRST, refused(late, 9, 30), Append),
-        ("too large, unknown", 9, FIRST, refused(too_large, 9, 9), Retry(NotLeader)),
-        ("too large, gap", 9, instead_of_5(9), too_large, Refuse(OutOfOrderSequence)),
-        ("corrupt", 9, FIRST, corrupt(3), Retry(NotLeader)),
-        ("corrupt once", 9, FIRST, refused(corrupt(3), 9, 3), Append),
-        ("corrupt again", 9, FIRST, refused(corrupt(0), 9, 9), Retry(NotLeader)),
-        ("corrupt for ever", 9, FIRST, refused(corrupt(0), 9, 10), Append),
+        ("forgotten, unknown", 9, FIRST, forgotten, Retry(NotLeader)),
+        ("forgotten, gap", 9, instead_of_5(9), forgotten, Retry(NotLeader)),
+        ("anonymous, unknown", 9, FIRST, anonymous, Retry(NotLeader)),
+        ("anonymous, gap", 9, instead_of_5(9), anonymous, Refuse(OutOfOrderSequence)),
+        ("anonymous again", 9, FIRST, refused(anonymous, 9, 9), Retry(NotLeader)),
+        ("anonymous for ever", 9, FIRST, refused(anonymous, 9, 10), Append),
+        ("its own batch for ever", 9, FIRST, refused(anonymous, 5, 99), Retry(Storage)),
     ]);
 }
 
