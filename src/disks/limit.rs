@@ -63,7 +63,7 @@ impl Limit {
         let (used, limit) = (used_bytes(space), self.bytes(space));
         // Refuse halfway between the limit and a full disk. The other half is for writes that are never refused.
         let halfway = limit.midpoint(space.total_bytes);
-        // The refusal must end at a usage that deleting can reach.
+        // Deleting cannot bring a disk with exempt files back to its limit, so the refusal ends that much earlier.
         let refusing_from = if before == Usage::Refusing { halfway.min(limit + exempt_bytes) } else { halfway };
         match self.excess_bytes(space) {
             0 => Usage::Low,

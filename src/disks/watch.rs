@@ -143,8 +143,8 @@ impl Directory {
             ),
             Usage::Deleting => tracing::warn!("{state}: deleting the oldest segments until it is at {low} %"),
             Usage::Refusing if limit.deletes => tracing::error!(
-                "{state}: deleting old segments does not free enough, so its partitions refuse producers until it is \
-                 below {max} %. Offset commits go on. Delete topics, move replicas, or add space"
+                "{state}: deleting old segments does not free enough, so its partitions refuse producers until it has \
+                 room. Offset commits go on. Delete topics or what is set aside, move replicas, or add space"
             ),
             Usage::Refusing => tracing::error!(
                 "{state}: its partitions refuse producers until it is at {low} %. Offset commits go on. Delete records \
