@@ -26,6 +26,7 @@ pub struct ShardProduce {
 /// the time at which it was received.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
+    pub connection: ConnectionId,
     /// When the request's last byte was read.
     pub received: Monotonic,
     /// The oldest request that is not known to be stored, among those that a producer may have in flight with this one.
@@ -33,6 +34,10 @@ pub struct Arrival {
     /// The last request with a batch that the connection has refused, and that no shard has seen.
     pub refused_at: Option<Monotonic>,
 }
+
+/// Tells the connections of one producer apart, by when their first produce requests were received.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectionId(pub Monotonic);
 
 impl Arrival {
     /// Whether the client may have sent this request before it had the response to one that was received `at` that time.

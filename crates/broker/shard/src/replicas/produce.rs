@@ -37,7 +37,7 @@ pub(crate) use original::RetryComparer;
 use original::RetryComparison;
 pub(crate) use own::ReplicationWaitPurpose;
 use pending::PendingCalls;
-use refusals::Refusals;
+use refusals::{Cause, Refusals};
 use sequence::{Decision, QuestionBeforeAppend, StoredBatchMatch};
 
 /// How long a produce waits for the next flush of its log, even if its request's timeout is shorter. An error would make
@@ -64,6 +64,15 @@ struct IncomingBatch {
     /// Names the batch in [`PendingCalls`], which must get its outcome.
     ticket: ProduceTicket,
     options: AppendOptions,
+}
+
+/// What has become of a batch that its partition could take.
+enum Outcome {
+    /// It is in the log, and its leader answers it.
+    Stored,
+    Ask(QuestionBeforeAppend),
+    /// It gets this transient error, because it may have overtaken another.
+    SentBack(ProduceError),
 }
 
 /// A shard's produce calls: the batches that wait to be appended, and the calls that wait for their answers. Its
@@ -152,9 +161,10 @@ impl Produces {
             return waiting.push(batch);
         }
         match self.append_batch(table, &batch, confirmed, effects) {
-            Ok(None) => {}
-            Ok(Some(QuestionBeforeAppend::IsEnlisted)) => self.enlist(table, batch),
-            Ok(Some(QuestionBeforeAppend::MatchesStoredBatch { base_offset, last_offset })) => {
+            Ok(Outcome::Stored) => {}
+            Ok(Outcome::SentBack(error)) => self.refuse_for(Cause::Order, &batch, error),
+            Ok(Outcome::Ask(QuestionBeforeAppend::IsEnlisted)) => self.enlist(table, batch),
+            Ok(Outcome::Ask(QuestionBeforeAppend::MatchesStoredBatch { base_offset, last_offset })) => {
                 self.hold_for_comparison(batch, base_offset..last_offset + 1)
             }
             Err(ProduceError::NotLeader) if self.is_about_to_lead(table, id) => {
@@ -184,7 +194,7 @@ impl Produces {
         incoming: &IncomingBatch,
         confirmed: Option<&EnlistRequest>,
         effects: &mut Effects,
-    ) -> Result<Option<QuestionBeforeAppend>, ProduceError> {
+    ) -> Result<Outcome, ProduceError> {
         let IncomingBatch { ref part, ticket, options } = *incoming;
         let AppendOptions { acks, deadline, now, .. } = options;
         let replica = table.get_mut(part.partition).ok_or_else(|| self.not_led(part.partition))?;
@@ -211,8 +221,9 @@ impl Produces {
                 };
                 (base_offset..end_offset, timestamp)
             }
-            Decision::Ask(question) => return Ok(Some(question)),
-            Decision::Retry(error) | Decision::Refuse(error) => return Err(error),
+            Decision::Ask(question) => return Ok(Outcome::Ask(question)),
+            Decision::Retry(error) => return Ok(Outcome::SentBack(error)),
+            Decision::Refuse(error) => return Err(error),
         };
         let Range { start: base_offset, end: end_offset } = offsets;
         let log_append_time_ms = part.header.is_log_append_time().then_some(time_ms);
@@ -220,7 +231,7 @@ impl Produces {
         let waiter =
             Waiter { ticket, base_offset, end_offset, log_append_time_ms, deadline, flush_patience: FLUSH_WAIT };
         leader.on_waiter(acks, waiter, effects);
-        Ok(None)
+        Ok(Outcome::Stored)
     }
 
     /// Checks that the replica can take a batch now: it leads, its disk keeps up, and enough replicas are in sync.
@@ -288,11 +299,15 @@ impl Produces {
 
     /// Answers a batch with an error. Nothing of the batch has been written.
     fn refuse(&self, incoming: &IncomingBatch, error: ProduceError) {
+        self.refuse_for(Cause::Error, incoming, error);
+    }
+
+    fn refuse_for(&self, cause: Cause, incoming: &IncomingBatch, error: ProduceError) {
         let part = &incoming.part;
         // Report a batch with a wrong CRC as corrupt, whatever the original error was. Its header may name the wrong
         // producer, and a transient error would be remembered against that producer.
         let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
-        self.refusals.borrow_mut().on_refused(part.partition, &part.header, incoming.options.arrival, error);
+        self.refusals.borrow_mut().on_refused(part.partition, &part.header, incoming.options.arrival, error, cause);
         self.pending.finish_part(incoming.ticket, Err(error));
     }
 }

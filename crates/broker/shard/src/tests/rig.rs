@@ -9,15 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster::publish::Publication;
 use mesh::message::{
-    Arrival, AwaitCurrent, FetchPart, Fetched, InTransaction, Isolation, MetadataRequest, ProducePart, Request,
-    ShardFetch, ShardProduce, ShardRequest,
+    Arrival, AwaitCurrent, ConnectionId, FetchPart, Fetched, InTransaction, Isolation, MetadataRequest, ProducePart,
+    Request, ShardFetch, ShardProduce, ShardRequest,
 };
 use mesh::{Caller, Mesh, ReplyFuture};
 use metadata::change::{
     Action, Change, ChangePartitions, CreateTopics, DeleteTopics, PartitionChange, PartitionRecord, TopicRecord,
 };
 use metadata::image::{Configs, Image};
-use model::{Id, PartitionId, TopicId};
+use model::{Id, Monotonic, PartitionId, TopicId};
 use net::stream::sim::{SimNet, SimNetOptions};
 use records::batch::{self, BatchBuilder, NewRecord};
 use replication::Acks;
@@ -184,7 +184,8 @@ impl Rig {
         let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
-        let arrival = Arrival { received, unstored_since: None, refused_at: None };
+        let arrival =
+            Arrival { connection: ConnectionId(Monotonic(0)), received, unstored_since: None, refused_at: None };
         let call = ShardProduce { acks: Acks::All, deadline, arrival, parts: vec![part] };
         self.shard.replicas.produce(call, caller);
         reply

@@ -4,9 +4,9 @@
 //! *Why* requests are counted, and not timed: a quota or a memory budget may hold a request up for any time, although its
 //! client has sent it directly behind a refused one.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 
-use mesh::message::Arrival;
+use mesh::message::{Arrival, ConnectionId};
 use model::Monotonic;
 
 /// An idempotent producer has at most five requests in flight.
@@ -14,6 +14,7 @@ const EARLIER_IN_FLIGHT_MAX: usize = 4;
 
 #[derive(Default)]
 pub(crate) struct RecentProduces {
+    connection: OnceCell<ConnectionId>,
     /// When the last request was received with a batch that was refused before any shard saw it.
     refused_at: Cell<Option<Monotonic>>,
     count: Cell<usize>,
@@ -29,7 +30,8 @@ impl RecentProduces {
     /// What a shard must know about a request that has just been `received`.
     pub(super) fn arrival(&self, received: Monotonic) -> Arrival {
         let unstored_since = self.unstored.iter().filter_map(Cell::get).min();
-        Arrival { received, unstored_since, refused_at: self.refused_at.get() }
+        let connection = *self.connection.get_or_init(|| ConnectionId(received));
+        Arrival { connection, received, unstored_since, refused_at: self.refused_at.get() }
     }
 
     pub(super) fn on_batch_refused(&self, received: Monotonic) {

@@ -1,19 +1,22 @@
 //! Remembers the batches that were refused with a transient error, until their producers have sent them again.
 //!
-//! *Invariants*: no refusal is lost without a trace. If there is no room for one, the time of its request is kept.
+//! *Invariants*: no refusal is lost without a trace. If one cannot be kept, the time of its request is.
 //! *Not here*: how a refusal affects the producer's later batches (`sequence`).
 
 use std::time::Duration;
 
 use hashbrown::HashMap;
-use mesh::message::{Arrival, ProduceError};
+use mesh::message::{Arrival, ConnectionId, ProduceError};
 use model::transaction::EnlistError;
 use model::{Monotonic, PartitionId, ProducerId};
 use records::batch::BatchHeader;
 use storage::producers::sequence_distance;
 
-/// The maximum number of refusals that a shard remembers. They then take about 1 MiB.
-const REMEMBERED_REFUSALS_MAX: usize = 8_192;
+/// The number of refusals that a shard remembers.
+const REFUSALS_MAX: usize = 8_192;
+/// The room beyond that for batches that are sent back, which get through only if they are remembered. A fault of other
+/// partitions may fill the rest for hours. All together take about 1 MiB.
+const SENT_BACK_MAX: usize = 4_096;
 /// A refusal makes room for another only at this age, so that it is still there when the retry comes.
 const KEPT_AT_LEAST: Duration = Duration::from_secs(10);
 /// Minimum interval between two searches for such refusals.
@@ -21,28 +24,38 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// A corrupt batch is remembered under this id. It may be any producer's, because its header cannot be trusted.
 const ANY_PRODUCER: ProducerId = ProducerId(-1);
 
+/// Why a batch was not appended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The partition could not take it.
+    Error,
+    /// It was sent back, because it may have overtaken another.
+    Order,
+}
+
 /// The earliest refused batch that a producer has yet to send again to a partition.
 #[derive(Clone, Copy)]
 struct StoredRefusal {
     producer_epoch: i16,
     base_sequence: i32,
     error: ProduceError,
-    count: u8,
+    times_sent_back: u8,
     /// When the producer's first refused request was received.
     first_received: Monotonic,
-    /// When the batch was last received.
+    /// When the batch was last received, and from where.
     received: Monotonic,
+    connection: ConnectionId,
 }
 
 /// What the refusals of requests that may be in flight with a batch say about it. Refusals from before the batch was
-/// itself refused do not count: its client has seen them, and has sent their batches again before this one.
+/// itself refused on its connection do not count: its client has seen them, and has sent their batches again first.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RefusalFacts {
     /// The remembered refusal of the batch's producer, if there is one.
     pub(super) producer_refusal: Option<Refusal>,
     /// The connection has refused a batch, or the partition a corrupt one. Its producer is not known.
     pub(super) follows_anonymous_refusal: bool,
-    /// The shard has refused a batch, and has had no room to remember which.
+    /// The shard has refused a batch, and no longer knows which.
     pub(super) follows_forgotten_refusal: bool,
 }
 
@@ -51,8 +64,7 @@ pub(super) struct RefusalFacts {
 pub(super) struct Refusal {
     pub(super) base_sequence: i32,
     pub(super) error: ProduceError,
-    /// How often the producer's earliest batch has been refused.
-    pub(super) count: u8,
+    pub(super) times_sent_back: u8,
     /// The time since the producer was first refused.
     pub(super) since_first_refusal: Duration,
 }
@@ -67,47 +79,70 @@ impl Refusal {
 #[derive(Default)]
 pub(super) struct Refusals {
     refused: HashMap<(PartitionId, ProducerId), StoredRefusal, foldhash::fast::FixedState>,
-    /// When the latest request was received whose refusal is missing from `refused` for lack of room.
+    /// When the latest request was received whose refusal could not be kept in `refused`.
     forgotten_at: Option<Monotonic>,
     next_purge: Option<Monotonic>,
 }
 
 impl Refusals {
     /// Remembers that a batch was refused, if its producer will send it again and no earlier batch of it is remembered.
-    pub(super) fn on_refused(&mut self, id: PartitionId, batch: &BatchHeader, arrival: Arrival, error: ProduceError) {
-        let Arrival { received, .. } = arrival;
-        let BatchHeader { producer_id, producer_epoch, base_sequence, .. } = *batch;
-        let mut refusal =
-            StoredRefusal { producer_epoch, base_sequence, error, count: 1, first_received: received, received };
+    pub(super) fn on_refused(
+        &mut self,
+        id: PartitionId,
+        batch: &BatchHeader,
+        arrival: Arrival,
+        error: ProduceError,
+        cause: Cause,
+    ) {
+        let Arrival { received, connection, .. } = arrival;
+        let mut refusal = StoredRefusal {
+            producer_epoch: batch.producer_epoch,
+            base_sequence: batch.base_sequence,
+            error,
+            times_sent_back: (cause == Cause::Order).into(),
+            first_received: received,
+            received,
+            connection,
+        };
         if error == ProduceError::Corrupt {
             // The requests of different connections may reach the shard in another order than they were received in.
             refusal.received = self.corrupt_batch_at(id).map_or(received, |earlier| earlier.max(received));
-            return self.remember((id, ANY_PRODUCER), refusal);
+            // It decides about other batches, so it may use the room of those that are sent back.
+            return self.remember((id, ANY_PRODUCER), refusal, Cause::Order);
         }
-        if producer_id.0 < 0 || !is_transient(error) {
+        if batch.producer_id.0 < 0 || !is_transient(error) {
             return;
         }
+        let key = (id, batch.producer_id);
         if let Some(earlier) = self.of_producer(id, batch, arrival) {
-            if sequence_distance(earlier.base_sequence, base_sequence) > 0 {
-                return;
+            match sequence_distance(earlier.base_sequence, batch.base_sequence) {
+                1.. => return,
+                0 => refusal.times_sent_back = refusal.times_sent_back.saturating_add(earlier.times_sent_back),
+                ..0 => {}
             }
-            (refusal.count, refusal.first_received) = (earlier.count.saturating_add(1), earlier.first_received);
+            refusal.first_received = earlier.first_received;
+        } else if let Some(replaced) = self.refused.get(&key).filter(|it| it.producer_epoch >= batch.producer_epoch) {
+            // It may still matter to another connection of the producer.
+            self.forget(replaced.received);
         }
-        self.remember((id, producer_id), refusal);
+        self.remember(key, refusal, cause);
     }
 
     pub(super) fn facts_about(&self, id: PartitionId, batch: &BatchHeader, arrival: Arrival) -> RefusalFacts {
         let own = self.of_producer(id, batch, arrival);
-        let counts = |at: Monotonic| arrival.may_be_in_flight_with(at) && own.is_none_or(|own| own.received <= at);
+        let refused_here_at = own.filter(|own| own.connection == arrival.connection).map(|own| own.received);
+        let is_in_flight = |at: Option<Monotonic>| at.is_some_and(|at| arrival.may_be_in_flight_with(at));
+        let anonymous_at = arrival.refused_at.max(self.corrupt_batch_at(id));
         RefusalFacts {
             producer_refusal: own.map(|own| Refusal {
                 base_sequence: own.base_sequence,
                 error: own.error,
-                count: own.count,
+                times_sent_back: own.times_sent_back,
                 since_first_refusal: arrival.received.since(own.first_received),
             }),
-            follows_anonymous_refusal: arrival.refused_at.max(self.corrupt_batch_at(id)).is_some_and(counts),
-            follows_forgotten_refusal: self.forgotten_at.is_some_and(counts),
+            follows_anonymous_refusal: is_in_flight(anonymous_at) && refused_here_at <= anonymous_at,
+            // Once a producer is remembered, the refusal of an earlier batch needs no room, so it is not forgotten.
+            follows_forgotten_refusal: is_in_flight(self.forgotten_at) && refused_here_at.is_none(),
         }
     }
 
@@ -134,33 +169,41 @@ impl Refusals {
         }
     }
 
+    /// The producer's refusal, if it is that of this very batch or of one that may be in flight with it.
     fn of_producer(&self, id: PartitionId, batch: &BatchHeader, arrival: Arrival) -> Option<StoredRefusal> {
         let stored = self.refused.get(&(id, batch.producer_id)).filter(|_| batch.producer_id.0 >= 0)?;
-        (stored.producer_epoch == batch.producer_epoch && arrival.may_be_in_flight_with(stored.received))
-            .then_some(*stored)
+        let counts = stored.base_sequence == batch.base_sequence || arrival.may_be_in_flight_with(stored.received);
+        (counts && stored.producer_epoch == batch.producer_epoch).then_some(*stored)
     }
 
     fn corrupt_batch_at(&self, id: PartitionId) -> Option<Monotonic> {
         self.refused.get(&(id, ANY_PRODUCER)).map(|it| it.received)
     }
 
-    fn remember(&mut self, key: (PartitionId, ProducerId), refusal: StoredRefusal) {
-        if self.refused.contains_key(&key) || self.make_room(refusal.received) {
+    fn remember(&mut self, key: (PartitionId, ProducerId), refusal: StoredRefusal, cause: Cause) {
+        self.purge_if_full(refusal.received);
+        let room = if cause == Cause::Order { REFUSALS_MAX + SENT_BACK_MAX } else { REFUSALS_MAX };
+        if self.refused.len() < room || self.refused.contains_key(&key) {
             self.refused.insert(key, refusal);
         } else {
-            self.forgotten_at = self.forgotten_at.max(Some(refusal.received));
+            self.forget(refusal.received);
         }
     }
 
-    /// Returns whether there is room for another refusal.
-    fn make_room(&mut self, now: Monotonic) -> bool {
-        if self.refused.len() >= REMEMBERED_REFUSALS_MAX && self.next_purge.is_none_or(|next| now >= next) {
-            let old = self.refused.extract_if(|_, refusal| now.since(refusal.received) >= KEPT_AT_LEAST);
-            self.forgotten_at = self.forgotten_at.max(old.map(|(_, refusal)| refusal.received).max());
-            self.refused.shrink_to_fit();
-            self.next_purge = Some(now.after(PURGE_INTERVAL));
+    fn purge_if_full(&mut self, now: Monotonic) {
+        if self.refused.len() < REFUSALS_MAX || self.next_purge.is_some_and(|next| now < next) {
+            return;
         }
-        self.refused.len() < REMEMBERED_REFUSALS_MAX
+        let old = self.refused.extract_if(|_, refusal| now.since(refusal.received) >= KEPT_AT_LEAST);
+        if let Some(latest) = old.map(|(_, refusal)| refusal.received).max() {
+            self.forget(latest);
+        }
+        self.refused.shrink_to_fit();
+        self.next_purge = Some(now.after(PURGE_INTERVAL));
+    }
+
+    fn forget(&mut self, received: Monotonic) {
+        self.forgotten_at = self.forgotten_at.max(Some(received));
     }
 }
 

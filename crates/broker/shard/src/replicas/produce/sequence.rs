@@ -210,7 +210,8 @@ impl OvertakingFacts {
         let RefusalFacts { producer_refusal, follows_anonymous_refusal, follows_forgotten_refusal } = self.refusals;
         // A gap behind an anonymous refusal gets the usual error, because most such batches never come again.
         let follows_refusal = follows_forgotten_refusal || (follows_anonymous_refusal && is_uncertain);
-        let awaits_refused = follows_refusal && producer_refusal.is_none_or(|it| it.count < RETRIES_FOR_OTHERS_MAX);
+        let awaits_refused =
+            follows_refusal && producer_refusal.is_none_or(|it| it.times_sent_back < RETRIES_FOR_OTHERS_MAX);
         let awaits_redirected =
             self.is_leader_new && producer_refusal.is_none_or(|it| it.since_first_refusal < SEQUENCE_GAP_WAIT);
         let may_overtake = batch.base_sequence != 0 && (awaits_refused || awaits_redirected);

@@ -17,7 +17,7 @@ fn time(seconds: u64) -> Monotonic {
 }
 
 fn at(seconds: u64) -> Arrival {
-    Arrival { received: time(seconds), unstored_since: None, refused_at: None }
+    Arrival { connection: ConnectionId(time(0)), received: time(seconds), unstored_since: None, refused_at: None }
 }
 
 /// A request that its connection has held up behind one that was not stored.
@@ -28,27 +28,55 @@ fn held_up(from: u64, until: u64) -> Arrival {
 /// Holds refusals of the producers from 100 on.
 fn full() -> Refusals {
     let mut refusals = Refusals::default();
-    for producer in (100..).take(REMEMBERED_REFUSALS_MAX) {
-        refusals.on_refused(ID, &batch(producer, 5), at(0), NotLeader);
+    for producer in (100..).take(REFUSALS_MAX) {
+        refusals.on_refused(ID, &batch(producer, 5), at(0), NotLeader, Cause::Error);
     }
     refusals
 }
 
 #[test]
-fn a_producers_wait_counts_from_its_first_refusal_until_it_stays_away() {
+fn only_the_times_that_one_batch_is_sent_back_are_counted_however_slowly_it_returns() {
     let mut refusals = Refusals::default();
-    let waits = [0, 3, 11, 21].map(|seconds| {
-        refusals.on_refused(ID, &batch(1, 1), at(seconds), NotLeader);
-        let refusal = refusals.facts_about(ID, &batch(1, 2), at(seconds)).producer_refusal.unwrap();
-        (refusal.count, refusal.since_first_refusal.as_secs())
+    let steps = [
+        (0, 1, Cause::Error),
+        (3, 1, Cause::Order),
+        (99, 1, Cause::Order),
+        (100, 0, Cause::Order),
+        (200, 5, Cause::Error),
+    ];
+    let counts = steps.map(|(seconds, sequence, cause)| {
+        refusals.on_refused(ID, &batch(1, sequence), at(seconds), NotLeader, cause);
+        let refusal = refusals.facts_about(ID, &batch(1, sequence), at(seconds + 50)).producer_refusal.unwrap();
+        (refusal.times_sent_back, refusal.since_first_refusal.as_secs() - 50)
     });
-    assert_eq!(waits, [(1, 0), (2, 3), (3, 11), (1, 0)]);
+    assert_eq!(counts, [(0, 0), (1, 3), (2, 99), (1, 100), (0, 0)]);
+}
+
+#[test]
+fn a_batch_that_is_sent_back_finds_room_while_other_refusals_do_not() {
+    let mut refusals = full();
+    for (cause, follows) in [(Cause::Error, true), (Cause::Order, false)] {
+        refusals.on_refused(ID, &batch(1, 1), at(1), NotLeader, cause);
+        refusals.on_refused(ID, &batch(2, 1), at(2), NotLeader, Cause::Error);
+        assert_eq!(refusals.facts_about(ID, &batch(1, 1), at(3)).follows_forgotten_refusal, follows);
+    }
+}
+
+#[test]
+fn a_refusal_leaves_its_time_if_one_of_an_earlier_epoch_replaces_it() {
+    for (epochs, follows) in [([1, 0], true), ([0, 1], false)] {
+        let mut refusals = Refusals::default();
+        for producer_epoch in epochs {
+            refusals.on_refused(ID, &BatchHeader { producer_epoch, ..batch(1, 0) }, at(1), NotLeader, Cause::Error);
+        }
+        assert_eq!(refusals.facts_about(ID, &batch(2, 1), at(2)).follows_forgotten_refusal, follows);
+    }
 }
 
 #[test]
 fn a_refusal_counts_for_as_long_as_a_request_behind_it_is_held_up() {
     let mut refusals = Refusals::default();
-    refusals.on_refused(ID, &batch(1, 0), at(5), NotLeader);
+    refusals.on_refused(ID, &batch(1, 0), at(5), NotLeader, Cause::Error);
     for (arrival, counts) in [(at(14), true), (at(15), false), (held_up(5, 9_000), true), (held_up(6, 9_000), false)] {
         assert_eq!(refusals.facts_about(ID, &batch(1, 1), arrival).producer_refusal.is_some(), counts, "{arrival:?}");
     }
@@ -60,11 +88,11 @@ fn a_refusal_that_finds_no_room_or_must_make_room_leaves_its_time() {
     let follows =
         |refusals: &Refusals, arrival| refusals.facts_about(ID, &batch(1, 1), arrival).follows_forgotten_refusal;
     assert!(!follows(&refusals, at(1)));
-    refusals.on_refused(ID, &batch(1, 0), at(1), NotLeader);
+    refusals.on_refused(ID, &batch(1, 0), at(1), NotLeader, Cause::Error);
     assert_eq!([at(2), at(11), held_up(1, 99)].map(|it| follows(&refusals, it)), [true, false, true]);
 
     let mut refusals = full();
-    refusals.on_refused(ID, &batch(2, 0), at(10), NotLeader);
+    refusals.on_refused(ID, &batch(2, 0), at(10), NotLeader, Cause::Error);
     assert_eq!(refusals.refused.len(), 1);
     assert_eq!([at(11), held_up(0, 11)].map(|it| follows(&refusals, it)), [false, true]);
 }
@@ -72,7 +100,7 @@ fn a_refusal_that_finds_no_room_or_must_make_room_leaves_its_time() {
 #[test]
 fn an_earlier_batch_replaces_a_later_one_although_there_is_no_room() {
     let mut refusals = full();
-    refusals.on_refused(ID, &batch(100, 4), at(1), NotLeader);
+    refusals.on_refused(ID, &batch(100, 4), at(1), NotLeader, Cause::Error);
     assert_eq!(refusals.facts_about(ID, &batch(100, 5), at(2)).producer_refusal.unwrap().base_sequence, 4);
 }
 
@@ -83,14 +111,16 @@ fn an_anonymous_refusal_counts_until_the_batch_has_been_refused_after_it() {
         for refused_at in [0, 100] {
             let mut behind = held_up(refused_at, refused_at + 30);
             match is_corrupt {
-                true => refusals.on_refused(ID, &batch(7, 7), at(refused_at), Corrupt),
+                true => refusals.on_refused(ID, &batch(7, 7), at(refused_at), Corrupt, Cause::Error),
                 false => behind.refused_at = Some(time(refused_at)),
             }
             refusals.on_appended(ID, &batch(-1, -1));
             assert!(refusals.facts_about(ID, &batch(1, 1), behind).follows_anonymous_refusal);
-            refusals.on_refused(ID, &batch(1, 1), behind, NotLeader);
+            refusals.on_refused(ID, &batch(1, 1), behind, NotLeader, Cause::Order);
             let retry = Arrival { received: time(refused_at + 60), ..behind };
             assert!(!refusals.facts_about(ID, &batch(1, 1), retry).follows_anonymous_refusal);
+            let elsewhere = Arrival { connection: ConnectionId(time(1)), ..retry };
+            assert!(refusals.facts_about(ID, &batch(1, 1), elsewhere).follows_anonymous_refusal);
         }
     }
 }

@@ -76,7 +76,7 @@ fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
     // The producer tries once a second.
     let refused = |facts, base_sequence, seconds: u8| {
         let since_first_refusal = Duration::from_secs(seconds.into());
-        let refusal = Refusal { base_sequence, error: Storage, count: seconds, since_first_refusal };
+        let refusal = Refusal { base_sequence, error: Storage, times_sent_back: seconds, since_first_refusal };
         with(facts, |it| it.overtaking.refusals.producer_refusal = Some(refusal))
     };
     check(&[
