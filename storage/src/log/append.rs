@@ -113,7 +113,8 @@ impl Log {
         Ok(())
     }
 
-    fn refuse_unless_writable(&self) -> Result<(), AppendError> {
+    /// The error that an append would get now, whatever its batch.
+    pub fn refuse_unless_writable(&self) -> Result<(), AppendError> {
         if self.offline.is_some() {
             return Err(AppendError::Offline);
         }

@@ -222,6 +222,10 @@ impl Produces {
                 (base_offset..end_offset, timestamp)
             }
             Decision::Ask(question) => return Ok(Outcome::Ask(question)),
+            // A retry would not help the batch, so it must not take the room of those that are sent back.
+            Decision::Retry(_) if replica.is_at_disk_limit(now) || replica.log.refuse_unless_writable().is_err() => {
+                return Err(ProduceError::Storage);
+            }
             Decision::Retry(error) => return Ok(Outcome::SentBack(error)),
             Decision::Refuse(error) => return Err(error),
         };

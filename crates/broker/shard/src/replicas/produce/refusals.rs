@@ -15,10 +15,12 @@ use storage::producers::sequence_distance;
 /// The number of refusals that a shard remembers.
 const REFUSALS_MAX: usize = 8_192;
 /// The room beyond that for batches that are sent back, which get through only if they are remembered. A fault of other
-/// partitions may fill the rest for hours. All together take about 1 MiB.
+/// partitions may fill the rest for hours. All together take about 1.2 MiB.
 const SENT_BACK_MAX: usize = 4_096;
 /// A refusal makes room for another only at this age, so that it is still there when the retry comes.
 const KEPT_AT_LEAST: Duration = Duration::from_secs(10);
+/// The same for a batch that was sent back, while there is room for those. A quota may hold its retry up.
+const SENT_BACK_KEPT_AT_LEAST: Duration = Duration::from_secs(300);
 /// Minimum interval between two searches for such refusals.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 /// A corrupt batch is remembered under this id. It may be any producer's, because its header cannot be trusted.
@@ -45,6 +47,8 @@ struct StoredRefusal {
     /// When the batch was last received, and from where.
     received: Monotonic,
     connection: ConnectionId,
+    /// When the last refused request was received, which may have had a later batch.
+    last_received: Monotonic,
 }
 
 /// What the refusals of requests that may be in flight with a batch say about it. Refusals from before the batch was
@@ -85,7 +89,7 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// Remembers that a batch was refused, if its producer will send it again and no earlier batch of it is remembered.
+    /// Remembers that a batch was refused, if its producer will send it again. The producer's earliest such batch is kept.
     pub(super) fn on_refused(
         &mut self,
         id: PartitionId,
@@ -95,6 +99,7 @@ impl Refusals {
         cause: Cause,
     ) {
         let Arrival { received, connection, .. } = arrival;
+        self.purge_if_full(received);
         let mut refusal = StoredRefusal {
             producer_epoch: batch.producer_epoch,
             base_sequence: batch.base_sequence,
@@ -103,12 +108,13 @@ impl Refusals {
             first_received: received,
             received,
             connection,
+            last_received: received,
         };
         if error == ProduceError::Corrupt {
-            // The requests of different connections may reach the shard in another order than they were received in.
-            refusal.received = self.corrupt_batch_at(id).map_or(received, |earlier| earlier.max(received));
-            // It decides about other batches, so it may use the room of those that are sent back.
-            return self.remember((id, ANY_PRODUCER), refusal, Cause::Order);
+            // A partition has at most one such entry, so it always gets room.
+            let stored = self.refused.entry((id, ANY_PRODUCER)).or_insert(refusal);
+            stored.last_received = stored.last_received.max(received);
+            return;
         }
         if batch.producer_id.0 < 0 || !is_transient(error) {
             return;
@@ -116,14 +122,15 @@ impl Refusals {
         let key = (id, batch.producer_id);
         if let Some(earlier) = self.of_producer(id, batch, arrival) {
             match sequence_distance(earlier.base_sequence, batch.base_sequence) {
-                1.. => return,
+                1.. => refusal = earlier,
                 0 => refusal.times_sent_back = refusal.times_sent_back.saturating_add(earlier.times_sent_back),
                 ..0 => {}
             }
             refusal.first_received = earlier.first_received;
+            refusal.last_received = earlier.last_received.max(received);
         } else if let Some(replaced) = self.refused.get(&key).filter(|it| it.producer_epoch >= batch.producer_epoch) {
             // It may still matter to another connection of the producer.
-            self.forget(replaced.received);
+            self.forget(replaced.last_received);
         }
         self.remember(key, refusal, cause);
     }
@@ -132,6 +139,9 @@ impl Refusals {
         let own = self.of_producer(id, batch, arrival);
         let refused_here_at = own.filter(|own| own.connection == arrival.connection).map(|own| own.received);
         let is_in_flight = |at: Option<Monotonic>| at.is_some_and(|at| arrival.may_be_in_flight_with(at));
+        // If the producer has given up the remembered batch, it may still send one of those behind it again.
+        let given_up = self.refused.get(&(id, batch.producer_id)).filter(|_| own.is_none() && batch.producer_id.0 >= 0);
+        let forgotten_at = self.forgotten_at.max(given_up.map(|it| it.last_received));
         let anonymous_at = arrival.refused_at.max(self.corrupt_batch_at(id));
         RefusalFacts {
             producer_refusal: own.map(|own| Refusal {
@@ -142,7 +152,7 @@ impl Refusals {
             }),
             follows_anonymous_refusal: is_in_flight(anonymous_at) && refused_here_at <= anonymous_at,
             // Once a producer is remembered, the refusal of an earlier batch needs no room, so it is not forgotten.
-            follows_forgotten_refusal: is_in_flight(self.forgotten_at) && refused_here_at.is_none(),
+            follows_forgotten_refusal: is_in_flight(forgotten_at) && refused_here_at.is_none(),
         }
     }
 
@@ -164,8 +174,9 @@ impl Refusals {
 
     /// Forgets the producer's refusal because this batch was appended, so all batches before it have been sent again.
     pub(super) fn on_appended(&mut self, id: PartitionId, batch: &BatchHeader) {
-        if !self.refused.is_empty() && batch.producer_id.0 >= 0 {
-            self.refused.remove(&(id, batch.producer_id));
+        let key = (id, batch.producer_id);
+        if self.has_refused_producer(id, batch) && self.refused[&key].producer_epoch <= batch.producer_epoch {
+            self.refused.remove(&key);
         }
     }
 
@@ -177,16 +188,15 @@ impl Refusals {
     }
 
     fn corrupt_batch_at(&self, id: PartitionId) -> Option<Monotonic> {
-        self.refused.get(&(id, ANY_PRODUCER)).map(|it| it.received)
+        self.refused.get(&(id, ANY_PRODUCER)).map(|it| it.last_received)
     }
 
     fn remember(&mut self, key: (PartitionId, ProducerId), refusal: StoredRefusal, cause: Cause) {
-        self.purge_if_full(refusal.received);
         let room = if cause == Cause::Order { REFUSALS_MAX + SENT_BACK_MAX } else { REFUSALS_MAX };
         if self.refused.len() < room || self.refused.contains_key(&key) {
             self.refused.insert(key, refusal);
         } else {
-            self.forget(refusal.received);
+            self.forget(refusal.last_received);
         }
     }
 
@@ -194,8 +204,12 @@ impl Refusals {
         if self.refused.len() < REFUSALS_MAX || self.next_purge.is_some_and(|next| now < next) {
             return;
         }
-        let old = self.refused.extract_if(|_, refusal| now.since(refusal.received) >= KEPT_AT_LEAST);
-        if let Some(latest) = old.map(|(_, refusal)| refusal.received).max() {
+        let has_room = self.refused.len() < REFUSALS_MAX + SENT_BACK_MAX;
+        let is_old = |it: &StoredRefusal| {
+            let kept_for = if it.times_sent_back > 0 && has_room { SENT_BACK_KEPT_AT_LEAST } else { KEPT_AT_LEAST };
+            now.since(it.last_received) >= kept_for
+        };
+        if let Some(latest) = self.refused.extract_if(|_, it| is_old(it)).map(|(_, it)| it.last_received).max() {
             self.forget(latest);
         }
         self.refused.shrink_to_fit();

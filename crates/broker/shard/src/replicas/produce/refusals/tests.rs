@@ -63,6 +63,38 @@ fn a_batch_that_is_sent_back_finds_room_while_other_refusals_do_not() {
 }
 
 #[test]
+fn a_batch_that_was_sent_back_outlasts_other_refusals() {
+    for (seconds, is_kept) in [(299, true), (300, false)] {
+        let mut refusals = full();
+        refusals.on_refused(ID, &batch(1, 1), at(0), NotLeader, Cause::Order);
+        refusals.on_refused(ID, &batch(2, 1), at(seconds), NotLeader, Cause::Error);
+        assert_eq!(refusals.has_refused_producer(ID, &batch(1, 1)), is_kept);
+    }
+}
+
+#[test]
+fn a_refusal_behind_a_batch_that_is_given_up_leaves_its_time() {
+    let mut refusals = Refusals::default();
+    refusals.on_refused(ID, &batch(1, 0), at(0), NotLeader, Cause::Error);
+    refusals.on_refused(ID, &batch(1, 1), at(9), NotLeader, Cause::Order);
+    assert_eq!(
+        [10, 19].map(|it| refusals.facts_about(ID, &batch(1, 2), at(it)).follows_forgotten_refusal),
+        [true, false]
+    );
+}
+
+#[test]
+fn an_append_ends_no_refusal_of_a_later_epoch() {
+    let mut refusals = Refusals::default();
+    let in_epoch = |producer_epoch| BatchHeader { producer_epoch, ..batch(1, 0) };
+    refusals.on_refused(ID, &in_epoch(1), at(0), NotLeader, Cause::Error);
+    for (epoch, is_kept) in [(0, true), (1, false)] {
+        refusals.on_appended(ID, &in_epoch(epoch));
+        assert_eq!(refusals.has_refused_producer(ID, &in_epoch(1)), is_kept);
+    }
+}
+
+#[test]
 fn a_refusal_leaves_its_time_if_one_of_an_earlier_epoch_replaces_it() {
     for (epochs, follows) in [([1, 0], true), ([0, 1], false)] {
         let mut refusals = Refusals::default();
