@@ -204,7 +204,9 @@ impl Logs {
         let table = &mut *self.replicas.table_mut();
         let now_ms = self.cx.monotonic_ms();
         let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
-        let dirty = Vec::from_iter(dir.cycles.take_dirty().into_iter().filter_map(|id| {
+        let ids = dir.cycles.take_dirty();
+        let mut dirty = Vec::with_capacity(ids.len());
+        dirty.extend(ids.into_iter().filter_map(|id| {
             let replica = table.get(id).filter(|replica| dir.holds(replica))?;
             let (log, journal_bytes) = (&replica.log, replica.log.journal_bytes());
             let is_committed = replica.has_only_committed() && log.needs_flush();
@@ -220,6 +222,7 @@ impl Logs {
         let small_writes = dir.planner.borrow().small_writes(&dirty);
         let mut entry = dir.begin_entry(small_writes);
         let routes = dir.planner.borrow_mut().cycle(self.cx.rt.now(), &dirty, entry.is_some());
+        cycle.journalled.reserve(routes.iter().filter(|route| matches!(route, Route::Journal)).count());
         for (Dirty { id, .. }, route) in dirty.into_iter().zip(routes) {
             let Some(replica) = table.get_mut(id) else { continue };
             replica.is_dirty = matches!(route, Route::NextCycle | Route::Deferred);

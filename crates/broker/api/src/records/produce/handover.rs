@@ -80,7 +80,8 @@ impl<'a> Handover<'a> {
         Some(budget.acquire(bytes).await)
     }
 
-    #[inline]
+    /// Inlined, so that the part is not copied.
+    #[inline(always)]
     pub(super) fn add(&mut self, shard: ShardId, blank: Blank, part: ProducePart) {
         let call = self.planned_call(shard);
         call.slots.push((blank, part.partition));
