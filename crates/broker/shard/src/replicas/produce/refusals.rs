@@ -151,7 +151,7 @@ impl Refusals {
                 since_first_refusal: arrival.received.since(own.first_received),
             }),
             follows_anonymous_refusal: is_in_flight(anonymous_at) && refused_here_at <= anonymous_at,
-            // Once a producer is remembered, the refusal of an earlier batch needs no room, so it is not forgotten.
+            // If an earlier batch had been refused since, it would have replaced or removed the producer's entry.
             follows_forgotten_refusal: is_in_flight(forgotten_at) && refused_here_at.is_none(),
         }
     }
@@ -193,7 +193,9 @@ impl Refusals {
 
     fn remember(&mut self, key: (PartitionId, ProducerId), refusal: StoredRefusal, cause: Cause) {
         let room = if cause == Cause::Order { REFUSALS_MAX + SENT_BACK_MAX } else { REFUSALS_MAX };
-        if self.refused.len() < room || self.refused.contains_key(&key) {
+        // An entry whose batch now meets an error must give up the room of those that are sent back.
+        self.refused.remove(&key);
+        if self.refused.len() < room {
             self.refused.insert(key, refusal);
         } else {
             self.forget(refusal.last_received);

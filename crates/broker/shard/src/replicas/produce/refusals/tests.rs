@@ -53,9 +53,9 @@ fn only_the_times_that_one_batch_is_sent_back_are_counted_however_slowly_it_retu
 }
 
 #[test]
-fn a_batch_that_is_sent_back_finds_room_while_other_refusals_do_not() {
+fn a_batch_that_is_sent_back_has_room_of_its_own_until_it_meets_an_error() {
     let mut refusals = full();
-    for (cause, follows) in [(Cause::Error, true), (Cause::Order, false)] {
+    for (cause, follows) in [(Cause::Error, true), (Cause::Order, false), (Cause::Error, true)] {
         refusals.on_refused(ID, &batch(1, 1), at(1), NotLeader, cause);
         refusals.on_refused(ID, &batch(2, 1), at(2), NotLeader, Cause::Error);
         assert_eq!(refusals.facts_about(ID, &batch(1, 1), at(3)).follows_forgotten_refusal, follows);
