@@ -107,8 +107,11 @@ impl FrameWriter {
         let bytes = self.out.len() - 4 + self.large.iter().map(|(_, field)| field.len()).sum::<usize>();
         let length = i32::try_from(bytes).map_err(|_| Close::Encode(format!("{bytes} bytes")))?;
         self.out[..4].copy_from_slice(&length.to_be_bytes());
-        // With spare capacity, `Bytes` would allocate once more.
-        let (mut rest, mut at) = (Bytes::from(self.out.into_boxed_slice()), 0);
+        // Shrinking takes longer than the small allocation that `Bytes` makes for spare capacity.
+        if self.out.len() < self.out.capacity() / 2 {
+            self.out.shrink_to_fit();
+        }
+        let (mut rest, mut at) = (Bytes::from(self.out), 0);
         let mut frame = Frame::with_capacity(2 * self.large.len() + 1);
         for (before, field) in self.large {
             frame.extend([rest.split_to(before - at), field]);

@@ -69,7 +69,8 @@ impl FlushCycles {
     }
 
     pub(crate) fn take_dirty(&self) -> Vec<PartitionId> {
-        self.dirty.take()
+        // The next cycle probably has as many logs.
+        self.dirty.replace_with(|dirty| Vec::with_capacity(dirty.len()))
     }
 
     /// The next cycle makes the epoch journal durable up to `lsn`.
