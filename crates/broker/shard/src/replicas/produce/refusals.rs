@@ -137,7 +137,9 @@ impl Refusals {
 
     pub(super) fn facts_about(&self, id: PartitionId, batch: &BatchHeader, arrival: Arrival) -> RefusalFacts {
         let own = self.of_producer(id, batch, arrival);
-        let refused_here_at = own.filter(|own| own.connection == arrival.connection).map(|own| own.received);
+        let is_retry =
+            |own: &StoredRefusal| own.connection == arrival.connection && own.base_sequence == batch.base_sequence;
+        let refused_here_at = own.filter(is_retry).map(|own| own.received);
         let is_in_flight = |at: Option<Monotonic>| at.is_some_and(|at| arrival.may_be_in_flight_with(at));
         // If the producer has given up the remembered batch, it may still send one of those behind it again.
         let given_up = self.refused.get(&(id, batch.producer_id)).filter(|_| own.is_none() && batch.producer_id.0 >= 0);
@@ -156,8 +158,12 @@ impl Refusals {
         }
     }
 
-    /// Whether a refusal of the batch's producer is remembered.
-    pub(super) fn has_refused_producer(&self, id: PartitionId, batch: &BatchHeader) -> bool {
+    /// Whether a refusal of the batch's producer is remembered, or may have been forgotten.
+    pub(super) fn may_have_refused(&self, id: PartitionId, batch: &BatchHeader, arrival: &Arrival) -> bool {
+        self.has_refused_producer(id, batch) || self.forgotten_at.is_some_and(|at| arrival.may_be_in_flight_with(at))
+    }
+
+    fn has_refused_producer(&self, id: PartitionId, batch: &BatchHeader) -> bool {
         !self.refused.is_empty() && batch.producer_id.0 >= 0 && self.refused.contains_key(&(id, batch.producer_id))
     }
 

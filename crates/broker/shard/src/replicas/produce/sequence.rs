@@ -129,7 +129,8 @@ fn decide(batch: &BatchHeader, verdict: ProducerTableVerdict, facts: &SequenceFa
         // earlier one. It is enough to check this leader's refusals for such a batch, because franz-go, the client that
         // begins again, keeps only one batch in flight until it gets an acknowledgement.
         Ok(ProducerVerdict::Append) if facts.undeletion.is_some_and(|it| !it.has_producer_written_since) => {
-            facts.overtaking.earlier_batch_error(batch).map_or(Decision::Append, Decision::Retry)
+            let by_this_leader = OvertakingFacts { is_leader_new: false, ..facts.overtaking };
+            by_this_leader.retry_error(batch, false).map_or(Decision::Append, Decision::Retry)
         }
         Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent) => Decision::Append,
         // Each transaction of protocol version 2 begins at sequence 0. This batch has a later sequence number, but the

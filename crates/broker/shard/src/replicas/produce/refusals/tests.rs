@@ -121,6 +121,7 @@ fn a_refusal_that_finds_no_room_or_must_make_room_leaves_its_time() {
         |refusals: &Refusals, arrival| refusals.facts_about(ID, &batch(1, 1), arrival).follows_forgotten_refusal;
     assert!(!follows(&refusals, at(1)));
     refusals.on_refused(ID, &batch(1, 0), at(1), NotLeader, Cause::Error);
+    assert_eq!([at(2), at(11)].map(|it| refusals.may_have_refused(ID, &batch(1, 1), &it)), [true, false]);
     assert_eq!([at(2), at(11), held_up(1, 99)].map(|it| follows(&refusals, it)), [true, false, true]);
 
     let mut refusals = full();
@@ -151,6 +152,8 @@ fn an_anonymous_refusal_counts_until_the_batch_has_been_refused_after_it() {
             refusals.on_refused(ID, &batch(1, 1), behind, NotLeader, Cause::Order);
             let retry = Arrival { received: time(refused_at + 60), ..behind };
             assert!(!refusals.facts_about(ID, &batch(1, 1), retry).follows_anonymous_refusal);
+            let was_never_sent_back = batch(1, 0);
+            assert!(refusals.facts_about(ID, &was_never_sent_back, retry).follows_anonymous_refusal);
             let elsewhere = Arrival { connection: ConnectionId(time(1)), ..retry };
             assert!(refusals.facts_about(ID, &batch(1, 1), elsewhere).follows_anonymous_refusal);
         }

@@ -39,7 +39,7 @@ impl Produces {
             SequenceFacts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..SequenceFacts::default() };
         // Nearly every batch is in order, and its decision needs none of these lookups.
         let is_in_order = matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent));
-        if !is_in_order || self.refusals.borrow().has_refused_producer(part.partition, &part.header) {
+        if !is_in_order || self.refusals.borrow().may_have_refused(part.partition, &part.header, &options.arrival) {
             facts.is_transaction_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
             facts.undeletion = self.undeletion_facts(replica, part.header.producer_id, options);

@@ -110,6 +110,14 @@ fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
     let open = facts(UndeletionFacts { has_open_transaction: true, ..at_8 });
     check(&[
         ("gap", 9, instead_of_5(9), undeleted, Append),
+        ("expected", 5, NEXT, with(undeleted, |it| it.overtaking.is_leader_new = true), Append),
+        (
+            "expected by chance",
+            5,
+            NEXT,
+            with(undeleted, |it| it.overtaking.refusals.follows_forgotten_refusal = true),
+            Retry(NotLeader),
+        ),
         ("again at 0", 0, instead_of_5(0), undeleted, Append),
         ("again at a remembered 0", 0, SEEN, undeleted, Append),
         ("backwards", 2, instead_of_5(2), undeleted, Refuse(OutOfOrderSequence)),
