@@ -59,6 +59,17 @@ fn a_batch_that_comes_long_after_a_refused_one_is_sent_back_once_for_each_refusa
 }
 
 #[test]
+fn a_leader_that_returns_waits_anew_for_an_earlier_batch() {
+    let mut cluster = with_a_new_leader();
+    assert_eq!(cluster.produce_in_sequence(2, UNKNOWN, 1), Err(NotLeaderOrFollower));
+    cluster.elect(0, 1);
+    cluster.pass(3 * SECOND);
+    cluster.elect(0, 2);
+    let answers = [1, 0, 1].map(|sequence| cluster.produce_in_sequence(2, UNKNOWN, sequence));
+    assert_eq!(answers, [Err(NotLeaderOrFollower), Ok(1), Ok(2)]);
+}
+
+#[test]
 fn a_gap_that_no_retry_fills_is_real() {
     let mut cluster = with_a_new_leader();
     let mut twice = |producer| [7, 7].map(|sequence| cluster.produce_in_sequence(2, producer, sequence));

@@ -71,8 +71,8 @@ enum Outcome {
     /// It is in the log, and its leader answers it.
     Stored,
     Ask(QuestionBeforeAppend),
-    /// It gets this transient error, because it may have overtaken another.
-    SentBack(ProduceError),
+    /// It gets this transient error from the leader of this epoch, because it may have overtaken another.
+    SentBack(ProduceError, LeaderEpoch),
 }
 
 /// A shard's produce calls: the batches that wait to be appended, and the calls that wait for their answers. Its
@@ -135,13 +135,14 @@ impl Replicas {
 
 impl Produces {
     pub(super) fn new(cx: Rc<Context>, states: Rc<ReplicaStates>) -> Produces {
+        let producer_bytes = cx.config.producer_bytes_max.unwrap_or(cx.memory.producers);
         Produces {
             pending: PendingCalls::new(cx.clone()),
             cx,
             states,
             awaiting_leadership: RefCell::default(),
             held_until_answered: RefCell::default(),
-            refusals: RefCell::default(),
+            refusals: RefCell::new(Refusals::new(producer_bytes / 4)),
             enlist_requests: Outbox::default(),
             retry_comparisons: Outbox::default(),
         }
@@ -162,7 +163,7 @@ impl Produces {
         }
         match self.append_batch(table, &batch, confirmed, effects) {
             Ok(Outcome::Stored) => {}
-            Ok(Outcome::SentBack(error)) => self.refuse_for(Cause::Order, &batch, error),
+            Ok(Outcome::SentBack(error, leader_epoch)) => self.refuse_for(Cause::Order(leader_epoch), &batch, error),
             Ok(Outcome::Ask(QuestionBeforeAppend::IsEnlisted)) => self.enlist(table, batch),
             Ok(Outcome::Ask(QuestionBeforeAppend::MatchesStoredBatch { base_offset, last_offset })) => {
                 self.hold_for_comparison(batch, base_offset..last_offset + 1)
@@ -226,7 +227,10 @@ impl Produces {
             Decision::Retry(_) if replica.is_at_disk_limit(now) || replica.log.refuse_unless_writable().is_err() => {
                 return Err(ProduceError::Storage);
             }
-            Decision::Retry(error) => return Ok(Outcome::SentBack(error)),
+            Decision::Retry(error) => {
+                let leader = replica.role.leader().expect("only a leader admits a batch");
+                return Ok(Outcome::SentBack(error, leader.leader_epoch()));
+            }
             Decision::Refuse(error) => return Err(error),
         };
         let Range { start: base_offset, end: end_offset } = offsets;
@@ -267,7 +271,9 @@ impl Produces {
             return Err(ProduceError::Storage);
         }
         let offsets = self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)?;
-        self.refusals.borrow_mut().on_appended(part.partition, &part.header);
+        if self.refusals.borrow().may_concern(&options.arrival) {
+            self.refusals.borrow_mut().on_stored(part.partition, &part.header);
+        }
         Ok(offsets)
     }
 

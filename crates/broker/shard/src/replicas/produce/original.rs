@@ -103,7 +103,7 @@ impl RetryComparer {
         let now = self.cx.rt.now();
         let now_ms = self.cx.rt.wall_ms();
         if let Ok((_, StoredBatchMatch::Same)) = answer {
-            produces.refusals.borrow_mut().on_duplicate_found(comparison.partition, &comparison.header);
+            produces.refusals.borrow_mut().on_stored(comparison.partition, &comparison.header);
         }
         // Only the first waiting batch was compared, so the later ones do not get the result.
         let mut retry_comparison = answer.ok();

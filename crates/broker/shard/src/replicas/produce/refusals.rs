@@ -8,31 +8,28 @@ use std::time::Duration;
 use hashbrown::HashMap;
 use mesh::message::{Arrival, ConnectionId, ProduceError};
 use model::transaction::EnlistError;
-use model::{Monotonic, PartitionId, ProducerId};
+use model::{LeaderEpoch, Monotonic, PartitionId, ProducerId};
 use records::batch::BatchHeader;
 use storage::producers::sequence_distance;
 
-/// The number of refusals that a shard remembers.
+/// The number of refusals that a shard remembers, if it has the memory.
 const REFUSALS_MAX: usize = 8_192;
-/// The room beyond that for batches that are sent back, which get through only if they are remembered. A fault of other
-/// partitions may fill the rest for hours. All together take about 1.2 MiB.
-const SENT_BACK_MAX: usize = 4_096;
+/// What a refusal takes at most, with its part of the free slots and of the room for batches that are sent back.
+const REFUSAL_BYTES: usize = 384;
 /// A refusal makes room for another only at this age, so that it is still there when the retry comes.
 const KEPT_AT_LEAST: Duration = Duration::from_secs(10);
 /// The same for a batch that was sent back, while there is room for those. A quota may hold its retry up.
 const SENT_BACK_KEPT_AT_LEAST: Duration = Duration::from_secs(300);
 /// Minimum interval between two searches for such refusals.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
-/// A corrupt batch is remembered under this id. It may be any producer's, because its header cannot be trusted.
-const ANY_PRODUCER: ProducerId = ProducerId(-1);
 
 /// Why a batch was not appended.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub(super) enum Cause {
     /// The partition could not take it.
     Error,
-    /// It was sent back, because it may have overtaken another.
-    Order,
+    /// The leader of this epoch has sent it back, because it may have overtaken another.
+    Order(LeaderEpoch),
 }
 
 /// The earliest refused batch that a producer has yet to send again to a partition.
@@ -41,9 +38,7 @@ struct StoredRefusal {
     producer_epoch: i16,
     base_sequence: i32,
     error: ProduceError,
-    times_sent_back: u8,
-    /// When the producer's first refused request was received.
-    first_received: Monotonic,
+    sent_back: Option<SentBack>,
     /// When the batch was last received, and from where.
     received: Monotonic,
     connection: ConnectionId,
@@ -51,44 +46,56 @@ struct StoredRefusal {
     last_received: Monotonic,
 }
 
+/// How long a batch has been sent back. Each leadership counts anew, because earlier batches may have gone to another
+/// leader in between.
+#[derive(Clone, Copy)]
+struct SentBack {
+    leader_epoch: LeaderEpoch,
+    first_at: Monotonic,
+    times: u8,
+}
+
 /// What the refusals of requests that may be in flight with a batch say about it. Refusals from before the batch was
 /// itself refused on its connection do not count: its client has seen them, and has sent their batches again first.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RefusalFacts {
-    /// The remembered refusal of the batch's producer, if there is one.
-    pub(super) producer_refusal: Option<Refusal>,
+    /// The error of an earlier batch that the producer has yet to send again.
+    pub(super) earlier_batch_error: Option<ProduceError>,
     /// The connection has refused a batch, or the partition a corrupt one. Its producer is not known.
     pub(super) follows_anonymous_refusal: bool,
     /// The shard has refused a batch, and no longer knows which.
     pub(super) follows_forgotten_refusal: bool,
-}
-
-/// A refused batch that its producer has yet to send again.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Refusal {
-    pub(super) base_sequence: i32,
-    pub(super) error: ProduceError,
+    /// How often this leader has sent the batch back, and the time since it first did.
     pub(super) times_sent_back: u8,
-    /// The time since the producer was first refused.
-    pub(super) since_first_refusal: Duration,
-}
-
-impl Refusal {
-    pub(super) fn precedes(&self, batch: &BatchHeader) -> bool {
-        sequence_distance(self.base_sequence, batch.base_sequence) > 0
-    }
+    pub(super) since_sent_back: Duration,
 }
 
 /// Refusals by partition and producer.
 #[derive(Default)]
 pub(super) struct Refusals {
     refused: HashMap<(PartitionId, ProducerId), StoredRefusal, foldhash::fast::FixedState>,
-    /// When the latest request was received whose refusal could not be kept in `refused`.
+    /// How many entries there is room for, beside half as many for batches that are sent back. Those get through only if
+    /// they are remembered, and a fault of other partitions may fill the rest for hours.
+    room: usize,
+    /// When each partition last got a corrupt batch. It may be any producer's, because its header cannot be trusted.
+    corrupt_at: crate::Map<PartitionId, Monotonic>,
+    /// When the latest request was received whose refusal could not be kept.
     forgotten_at: Option<Monotonic>,
+    /// When the latest refused request was received.
+    latest_at: Option<Monotonic>,
     next_purge: Option<Monotonic>,
 }
 
 impl Refusals {
+    pub(super) fn new(bytes_max: usize) -> Refusals {
+        Refusals { room: (bytes_max / REFUSAL_BYTES).clamp(2, REFUSALS_MAX), ..Refusals::default() }
+    }
+
+    /// Whether any refusal may concern the batches of this request. Mostly none does, and they then need no lookup.
+    pub(super) fn may_concern(&self, arrival: &Arrival) -> bool {
+        self.latest_at.max(arrival.refused_at).is_some_and(|at| arrival.may_be_in_flight_with(at))
+    }
+
     /// Remembers that a batch was refused, if its producer will send it again. The producer's earliest such batch is kept.
     pub(super) fn on_refused(
         &mut self,
@@ -98,109 +105,31 @@ impl Refusals {
         error: ProduceError,
         cause: Cause,
     ) {
-        let Arrival { received, connection, .. } = arrival;
-        self.purge_if_full(received);
-        let mut refusal = StoredRefusal {
-            producer_epoch: batch.producer_epoch,
-            base_sequence: batch.base_sequence,
-            error,
-            times_sent_back: (cause == Cause::Order).into(),
-            first_received: received,
-            received,
-            connection,
-            last_received: received,
-        };
-        if error == ProduceError::Corrupt {
-            // A partition has at most one such entry, so it always gets room.
-            let stored = self.refused.entry((id, ANY_PRODUCER)).or_insert(refusal);
-            stored.last_received = stored.last_received.max(received);
+        let is_corrupt = error == ProduceError::Corrupt;
+        if !is_transient(error) || (batch.producer_id.0 < 0 && !is_corrupt) {
             return;
         }
-        if batch.producer_id.0 < 0 || !is_transient(error) {
+        self.latest_at = self.latest_at.max(Some(arrival.received));
+        self.purge_if_full(arrival.received);
+        if is_corrupt {
+            let at = self.corrupt_at.entry(id).or_insert(arrival.received);
+            *at = arrival.received.max(*at);
             return;
         }
         let key = (id, batch.producer_id);
-        if let Some(earlier) = self.of_producer(id, batch, arrival) {
-            match sequence_distance(earlier.base_sequence, batch.base_sequence) {
-                1.. => refusal = earlier,
-                0 => refusal.times_sent_back = refusal.times_sent_back.saturating_add(earlier.times_sent_back),
-                ..0 => {}
-            }
-            refusal.first_received = earlier.first_received;
-            refusal.last_received = earlier.last_received.max(received);
-        } else if let Some(replaced) = self.refused.get(&key).filter(|it| it.producer_epoch >= batch.producer_epoch) {
+        // It is taken out, so that a batch that now meets an error gives up the room of those that are sent back.
+        let stored = self.refused.remove(&key);
+        let mut refusal = StoredRefusal::new(batch, arrival, error, cause);
+        match stored {
+            Some(stored) if stored.concerns(batch, arrival) => refusal = stored.followed_by(refusal),
             // It may still matter to another connection of the producer.
-            self.forget(replaced.last_received);
+            Some(stored) if stored.producer_epoch >= batch.producer_epoch => self.forget(stored.last_received),
+            Some(_) | None => {}
         }
-        self.remember(key, refusal, cause);
-    }
-
-    pub(super) fn facts_about(&self, id: PartitionId, batch: &BatchHeader, arrival: Arrival) -> RefusalFacts {
-        let own = self.of_producer(id, batch, arrival);
-        let is_retry =
-            |own: &StoredRefusal| own.connection == arrival.connection && own.base_sequence == batch.base_sequence;
-        let refused_here_at = own.filter(is_retry).map(|own| own.received);
-        let is_in_flight = |at: Option<Monotonic>| at.is_some_and(|at| arrival.may_be_in_flight_with(at));
-        // If the producer has given up the remembered batch, it may still send one of those behind it again.
-        let given_up = self.refused.get(&(id, batch.producer_id)).filter(|_| own.is_none() && batch.producer_id.0 >= 0);
-        let forgotten_at = self.forgotten_at.max(given_up.map(|it| it.last_received));
-        let anonymous_at = arrival.refused_at.max(self.corrupt_batch_at(id));
-        RefusalFacts {
-            producer_refusal: own.map(|own| Refusal {
-                base_sequence: own.base_sequence,
-                error: own.error,
-                times_sent_back: own.times_sent_back,
-                since_first_refusal: arrival.received.since(own.first_received),
-            }),
-            follows_anonymous_refusal: is_in_flight(anonymous_at) && refused_here_at <= anonymous_at,
-            // If an earlier batch had been refused since, it would have replaced or removed the producer's entry.
-            follows_forgotten_refusal: is_in_flight(forgotten_at) && refused_here_at.is_none(),
-        }
-    }
-
-    /// Whether a refusal of the batch's producer is remembered, or may have been forgotten.
-    pub(super) fn may_have_refused(&self, id: PartitionId, batch: &BatchHeader, arrival: &Arrival) -> bool {
-        self.has_refused_producer(id, batch) || self.forgotten_at.is_some_and(|at| arrival.may_be_in_flight_with(at))
-    }
-
-    fn has_refused_producer(&self, id: PartitionId, batch: &BatchHeader) -> bool {
-        !self.refused.is_empty() && batch.producer_id.0 >= 0 && self.refused.contains_key(&(id, batch.producer_id))
-    }
-
-    /// Forgets the producer's refusal because this batch, which is the refused one or a later one, is in the log
-    /// already.
-    pub(super) fn on_duplicate_found(&mut self, id: PartitionId, batch: &BatchHeader) {
-        let is_answered = |it: &StoredRefusal| {
-            it.producer_epoch == batch.producer_epoch && sequence_distance(it.base_sequence, batch.base_sequence) >= 0
+        let room = match cause {
+            Cause::Error => self.room,
+            Cause::Order(_) => self.room_with_sent_back(),
         };
-        if self.refused.get(&(id, batch.producer_id)).is_some_and(is_answered) {
-            self.on_appended(id, batch);
-        }
-    }
-
-    /// Forgets the producer's refusal because this batch was appended, so all batches before it have been sent again.
-    pub(super) fn on_appended(&mut self, id: PartitionId, batch: &BatchHeader) {
-        let key = (id, batch.producer_id);
-        if self.has_refused_producer(id, batch) && self.refused[&key].producer_epoch <= batch.producer_epoch {
-            self.refused.remove(&key);
-        }
-    }
-
-    /// The producer's refusal, if it is that of this very batch or of one that may be in flight with it.
-    fn of_producer(&self, id: PartitionId, batch: &BatchHeader, arrival: Arrival) -> Option<StoredRefusal> {
-        let stored = self.refused.get(&(id, batch.producer_id)).filter(|_| batch.producer_id.0 >= 0)?;
-        let counts = stored.base_sequence == batch.base_sequence || arrival.may_be_in_flight_with(stored.received);
-        (counts && stored.producer_epoch == batch.producer_epoch).then_some(*stored)
-    }
-
-    fn corrupt_batch_at(&self, id: PartitionId) -> Option<Monotonic> {
-        self.refused.get(&(id, ANY_PRODUCER)).map(|it| it.last_received)
-    }
-
-    fn remember(&mut self, key: (PartitionId, ProducerId), refusal: StoredRefusal, cause: Cause) {
-        let room = if cause == Cause::Order { REFUSALS_MAX + SENT_BACK_MAX } else { REFUSALS_MAX };
-        // An entry whose batch now meets an error must give up the room of those that are sent back.
-        self.refused.remove(&key);
         if self.refused.len() < room {
             self.refused.insert(key, refusal);
         } else {
@@ -208,24 +137,109 @@ impl Refusals {
         }
     }
 
+    pub(super) fn facts_about(
+        &self,
+        id: PartitionId,
+        batch: &BatchHeader,
+        arrival: Arrival,
+        leader_epoch: LeaderEpoch,
+    ) -> RefusalFacts {
+        let stored = self.refused.get(&(id, batch.producer_id));
+        let own = stored.filter(|it| it.concerns(batch, arrival));
+        let same_batch = own.filter(|it| it.base_sequence == batch.base_sequence);
+        let sent_back = same_batch.and_then(|it| it.sent_back).filter(|it| it.leader_epoch == leader_epoch);
+        let refused_here_at = same_batch.filter(|it| it.connection == arrival.connection).map(|it| it.received);
+
+        let anonymous_at = arrival.refused_at.max(self.corrupt_at.get(&id).copied());
+        // If the producer has given up the remembered batch, it may still send one of those behind it again.
+        let forgotten_at = self.forgotten_at.max(stored.filter(|_| own.is_none()).map(|it| it.last_received));
+        let is_in_flight = |at: Option<Monotonic>| at.is_some_and(|at| arrival.may_be_in_flight_with(at));
+        RefusalFacts {
+            earlier_batch_error: own.filter(|it| it.distance_to(batch.base_sequence) > 0).map(|it| it.error),
+            follows_anonymous_refusal: is_in_flight(anonymous_at) && refused_here_at <= anonymous_at,
+            // If an earlier batch had been refused since, it would have replaced or removed the producer's entry.
+            follows_forgotten_refusal: is_in_flight(forgotten_at) && refused_here_at.is_none(),
+            times_sent_back: sent_back.map_or(0, |it| it.times),
+            since_sent_back: sent_back.map_or(Duration::ZERO, |it| arrival.received.since(it.first_at)),
+        }
+    }
+
+    /// Forgets the producer's refusal if this batch, which is in the log now, is the refused one or a later one.
+    pub(super) fn on_stored(&mut self, id: PartitionId, batch: &BatchHeader) {
+        let key = (id, batch.producer_id);
+        let is_settled = |it: &StoredRefusal| {
+            it.producer_epoch < batch.producer_epoch
+                || (it.producer_epoch == batch.producer_epoch && it.distance_to(batch.base_sequence) >= 0)
+        };
+        if self.refused.get(&key).is_some_and(is_settled) {
+            self.refused.remove(&key);
+        }
+    }
+
+    fn room_with_sent_back(&self) -> usize {
+        self.room + self.room / 2
+    }
+
     fn purge_if_full(&mut self, now: Monotonic) {
-        if self.refused.len() < REFUSALS_MAX || self.next_purge.is_some_and(|next| now < next) {
+        let is_full = self.refused.len().max(self.corrupt_at.len()) >= self.room;
+        if !is_full || self.next_purge.is_some_and(|next| now < next) {
             return;
         }
-        let has_room = self.refused.len() < REFUSALS_MAX + SENT_BACK_MAX;
+        let has_room = self.refused.len() < self.room_with_sent_back();
         let is_old = |it: &StoredRefusal| {
-            let kept_for = if it.times_sent_back > 0 && has_room { SENT_BACK_KEPT_AT_LEAST } else { KEPT_AT_LEAST };
+            let kept_for = if it.sent_back.is_some() && has_room { SENT_BACK_KEPT_AT_LEAST } else { KEPT_AT_LEAST };
             now.since(it.last_received) >= kept_for
         };
-        if let Some(latest) = self.refused.extract_if(|_, it| is_old(it)).map(|(_, it)| it.last_received).max() {
-            self.forget(latest);
-        }
+        let refused = self.refused.extract_if(|_, it| is_old(it)).map(|(_, it)| it.last_received);
+        let corrupt = self.corrupt_at.extract_if(|_, at| now.since(*at) >= KEPT_AT_LEAST).map(|(_, at)| at);
+        self.forgotten_at = self.forgotten_at.max(refused.chain(corrupt).max());
         self.refused.shrink_to_fit();
         self.next_purge = Some(now.after(PURGE_INTERVAL));
     }
 
     fn forget(&mut self, received: Monotonic) {
         self.forgotten_at = self.forgotten_at.max(Some(received));
+    }
+}
+
+impl StoredRefusal {
+    fn new(batch: &BatchHeader, arrival: Arrival, error: ProduceError, cause: Cause) -> StoredRefusal {
+        let Arrival { received, connection, .. } = arrival;
+        let BatchHeader { producer_epoch, base_sequence, .. } = *batch;
+        let sent_back = match cause {
+            Cause::Error => None,
+            Cause::Order(leader_epoch) => Some(SentBack { leader_epoch, first_at: received, times: 1 }),
+        };
+        StoredRefusal { producer_epoch, base_sequence, error, sent_back, received, connection, last_received: received }
+    }
+
+    /// Whether this is the refusal of that very batch, or of one that may be in flight with it.
+    fn concerns(&self, batch: &BatchHeader, arrival: Arrival) -> bool {
+        self.producer_epoch == batch.producer_epoch
+            && (self.base_sequence == batch.base_sequence || arrival.may_be_in_flight_with(self.received))
+    }
+
+    /// Positive if a batch with this sequence number is a later one.
+    fn distance_to(&self, base_sequence: i32) -> i32 {
+        sequence_distance(self.base_sequence, base_sequence)
+    }
+
+    /// What to remember after the producer's `next` refusal.
+    fn followed_by(self, next: StoredRefusal) -> StoredRefusal {
+        let last_received = self.last_received.max(next.received);
+        match self.distance_to(next.base_sequence) {
+            1.. => StoredRefusal { last_received, ..self },
+            ..0 => StoredRefusal { last_received, ..next },
+            0 => {
+                let sent_back = match (self.sent_back, next.sent_back) {
+                    (Some(before), Some(now)) if before.leader_epoch == now.leader_epoch => {
+                        Some(SentBack { times: before.times.saturating_add(1), ..before })
+                    }
+                    (before, now) => now.or(before),
+                };
+                StoredRefusal { last_received, sent_back, ..next }
+            }
+        }
     }
 }
 

@@ -130,7 +130,7 @@ fn decide(batch: &BatchHeader, verdict: ProducerTableVerdict, facts: &SequenceFa
         // begins again, keeps only one batch in flight until it gets an acknowledgement.
         Ok(ProducerVerdict::Append) if facts.undeletion.is_some_and(|it| !it.has_producer_written_since) => {
             let by_this_leader = OvertakingFacts { is_leader_new: false, ..facts.overtaking };
-            by_this_leader.retry_error(batch, false).map_or(Decision::Append, Decision::Retry)
+            by_this_leader.retry_error(batch, true).map_or(Decision::Append, Decision::Retry)
         }
         Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent) => Decision::Append,
         // Each transaction of protocol version 2 begins at sequence 0. This batch has a later sequence number, but the
@@ -200,22 +200,16 @@ impl UndeletionFacts {
 }
 
 impl OvertakingFacts {
-    /// The error of an earlier batch that the producer has yet to send again.
-    fn earlier_batch_error(&self, batch: &BatchHeader) -> Option<ProduceError> {
-        self.refusals.producer_refusal.filter(|refusal| refusal.precedes(batch)).map(|refusal| refusal.error)
-    }
-
     /// Returns a transient error if the batch should be sent again, because an earlier batch of its producer may be
     /// missing. `is_uncertain` means that the producer table does not know which sequence number comes next.
     fn retry_error(&self, batch: &BatchHeader, is_uncertain: bool) -> Option<ProduceError> {
-        let RefusalFacts { producer_refusal, follows_anonymous_refusal, follows_forgotten_refusal } = self.refusals;
+        let refusals = self.refusals;
         // A gap behind an anonymous refusal gets the usual error, because most such batches never come again.
-        let follows_refusal = follows_forgotten_refusal || (follows_anonymous_refusal && is_uncertain);
-        let awaits_refused =
-            follows_refusal && producer_refusal.is_none_or(|it| it.times_sent_back < RETRIES_FOR_OTHERS_MAX);
-        let awaits_redirected =
-            self.is_leader_new && producer_refusal.is_none_or(|it| it.since_first_refusal < SEQUENCE_GAP_WAIT);
+        let follows_refusal =
+            refusals.follows_forgotten_refusal || (refusals.follows_anonymous_refusal && is_uncertain);
+        let awaits_refused = follows_refusal && refusals.times_sent_back < RETRIES_FOR_OTHERS_MAX;
+        let awaits_redirected = self.is_leader_new && refusals.since_sent_back < SEQUENCE_GAP_WAIT;
         let may_overtake = batch.base_sequence != 0 && (awaits_refused || awaits_redirected);
-        self.earlier_batch_error(batch).or(may_overtake.then_some(ProduceError::NotLeader))
+        refusals.earlier_batch_error.or(may_overtake.then_some(ProduceError::NotLeader))
     }
 }

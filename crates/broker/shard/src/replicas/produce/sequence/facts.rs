@@ -39,7 +39,7 @@ impl Produces {
             SequenceFacts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..SequenceFacts::default() };
         // Nearly every batch is in order, and its decision needs none of these lookups.
         let is_in_order = matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent));
-        if !is_in_order || self.refusals.borrow().may_have_refused(part.partition, &part.header, &options.arrival) {
+        if !is_in_order || self.refusals.borrow().may_concern(&options.arrival) {
             facts.is_transaction_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
             facts.undeletion = self.undeletion_facts(replica, part.header.producer_id, options);
@@ -80,15 +80,16 @@ impl Produces {
 
     fn overtaking_facts(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> OvertakingFacts {
         let AppendOptions { now, arrival, .. } = options;
+        let Role::Leader(leading) = &replica.role else { return OvertakingFacts::default() };
         if self.cx.config.injected.append_overtaking_batches.is_on() {
             return OvertakingFacts::default();
         }
-        let mut refusals = self.refusals.borrow().facts_about(part.partition, &part.header, arrival);
+        let leader_epoch = leading.leader.leader_epoch();
+        let mut refusals = self.refusals.borrow().facts_about(part.partition, &part.header, arrival, leader_epoch);
         if self.cx.config.injected.overtake_corrupt_batches.is_on() {
             refusals.follows_anonymous_refusal = false;
         }
-        let is_leader_new =
-            matches!(&replica.role, Role::Leader(it) if it.has_taken_over_within(FORMER_LEADER_REQUEST_TIMEOUT, now));
+        let is_leader_new = leading.has_taken_over_within(FORMER_LEADER_REQUEST_TIMEOUT, now);
         OvertakingFacts { is_leader_new, refusals }
     }
 }

@@ -6,7 +6,6 @@ use model::{LeaderEpoch, ProducerId};
 
 use super::Decision::{Append, Ask, Refuse, Retry};
 use super::*;
-use crate::replicas::produce::refusals::Refusal;
 
 const ID: ProducerId = ProducerId(1);
 const TIME_MS: i64 = 1_000;
@@ -73,30 +72,32 @@ fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
     let new_leader = with(none, |it| it.overtaking.is_leader_new = true);
     let anonymous = with(none, |it| it.overtaking.refusals.follows_anonymous_refusal = true);
     let forgotten = with(none, |it| it.overtaking.refusals.follows_forgotten_refusal = true);
+    let behind = |facts| with(facts, |it| it.overtaking.refusals.earlier_batch_error = Some(Storage));
     // The producer tries once a second.
-    let refused = |facts, base_sequence, seconds: u8| {
-        let since_first_refusal = Duration::from_secs(seconds.into());
-        let refusal = Refusal { base_sequence, error: Storage, times_sent_back: seconds, since_first_refusal };
-        with(facts, |it| it.overtaking.refusals.producer_refusal = Some(refusal))
+    let sent_back = |facts, times: u8| {
+        with(facts, |it| {
+            it.overtaking.refusals.times_sent_back = times;
+            it.overtaking.refusals.since_sent_back = Duration::from_secs(times.into());
+        })
     };
     check(&[
-        ("gap behind a refusal", 9, instead_of_5(9), refused(none, 5, 9), Retry(Storage)),
-        ("unknown behind a refusal", 9, FIRST, refused(none, 5, 9), Retry(Storage)),
-        ("the refused batch itself", 5, FIRST, refused(none, 5, 0), Append),
-        ("in order behind a refusal", 5, NEXT, refused(new_leader, 4, 0), Append),
+        ("gap behind a refusal", 9, instead_of_5(9), behind(none), Retry(Storage)),
+        ("unknown behind a refusal", 9, FIRST, behind(none), Retry(Storage)),
+        ("the refused batch itself", 5, FIRST, sent_back(none, 1), Append),
+        ("in order behind a refusal", 5, NEXT, behind(new_leader), Append),
         ("new leader, gap", 9, instead_of_5(9), new_leader, Retry(NotLeader)),
         ("new leader, uncertain", 9, UNCERTAIN, new_leader, Retry(NotLeader)),
         ("new leader, fenced", 9, FENCED, new_leader, Refuse(InvalidProducerEpoch)),
         ("nothing precedes 0", 0, FIRST, new_leader, Append),
-        ("still waiting", 9, FIRST, refused(new_leader, 9, 1), Retry(NotLeader)),
-        ("waited in vain", 9, FIRST, refused(new_leader, 9, 2), Append),
+        ("still waiting", 9, FIRST, sent_back(new_leader, 1), Retry(NotLeader)),
+        ("waited in vain", 9, FIRST, sent_back(new_leader, 2), Append),
         ("forgotten, unknown", 9, FIRST, forgotten, Retry(NotLeader)),
         ("forgotten, gap", 9, instead_of_5(9), forgotten, Retry(NotLeader)),
         ("anonymous, unknown", 9, FIRST, anonymous, Retry(NotLeader)),
         ("anonymous, gap", 9, instead_of_5(9), anonymous, Refuse(OutOfOrderSequence)),
-        ("anonymous again", 9, FIRST, refused(anonymous, 9, 9), Retry(NotLeader)),
-        ("anonymous for ever", 9, FIRST, refused(anonymous, 9, 10), Append),
-        ("its own batch for ever", 9, FIRST, refused(anonymous, 5, 99), Retry(Storage)),
+        ("anonymous again", 9, FIRST, sent_back(anonymous, 9), Retry(NotLeader)),
+        ("anonymous for ever", 9, FIRST, sent_back(anonymous, 10), Append),
+        ("its own batch for ever", 9, FIRST, behind(sent_back(anonymous, 99)), Retry(Storage)),
     ]);
 }
 
@@ -116,6 +117,13 @@ fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
             5,
             NEXT,
             with(undeleted, |it| it.overtaking.refusals.follows_forgotten_refusal = true),
+            Retry(NotLeader),
+        ),
+        (
+            "expected behind a split",
+            5,
+            NEXT,
+            with(undeleted, |it| it.overtaking.refusals.follows_anonymous_refusal = true),
             Retry(NotLeader),
         ),
         ("again at 0", 0, instead_of_5(0), undeleted, Append),
