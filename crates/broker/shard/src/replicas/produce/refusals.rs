@@ -3,6 +3,7 @@
 //! *Invariants*: no refusal is lost without a trace. If one cannot be kept, the time of its request is.
 //! *Not here*: how a refusal affects the producer's later batches (`sequence`).
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use hashbrown::HashMap;
@@ -167,12 +168,12 @@ impl Refusals {
     /// Forgets the producer's refusal if this batch, which is in the log now, is the refused one or a later one.
     pub(super) fn on_stored(&mut self, id: PartitionId, batch: &BatchHeader) {
         let key = (id, batch.producer_id);
-        let is_settled = |it: &StoredRefusal| {
-            it.producer_epoch < batch.producer_epoch
-                || (it.producer_epoch == batch.producer_epoch && it.distance_to(batch.base_sequence) >= 0)
-        };
-        if self.refused.get(&key).is_some_and(is_settled) {
-            self.refused.remove(&key);
+        let Some(stored) = self.refused.get_mut(&key) else { return };
+        match stored.producer_epoch.cmp(&batch.producer_epoch) {
+            Ordering::Greater => {}
+            // The gap before the refused batch is being filled, so the wait for the rest begins anew.
+            Ordering::Equal if stored.distance_to(batch.base_sequence) < 0 => stored.sent_back = None,
+            Ordering::Equal | Ordering::Less => _ = self.refused.remove(&key),
         }
     }
 

@@ -64,6 +64,15 @@ fn each_leadership_sends_a_batch_back_anew() {
 }
 
 #[test]
+fn a_batch_is_sent_back_anew_once_an_earlier_one_is_stored() {
+    let mut refusals = Refusals::new(usize::MAX);
+    refusals.on_refused(ID, &batch(1, 2), at(0), NotLeader, ORDER);
+    refusals.on_stored(ID, &batch(1, 0));
+    assert_eq!(facts(&refusals, &batch(1, 2), at(3)).since_sent_back, Duration::ZERO);
+    assert_eq!(facts(&refusals, &batch(1, 3), at(3)).earlier_batch_error, Some(NotLeader));
+}
+
+#[test]
 fn a_full_table_stays_within_its_memory() {
     for bytes_max in (10_000..3_000_000).step_by(230_000) {
         let mut refusals = Refusals::new(bytes_max);
