@@ -192,7 +192,7 @@ impl<'a> Access<'a> {
         affected: Resource<'_>,
         is_notable: bool,
     ) -> bool {
-        let RequestContext { broker, session, header, client_id, denials, .. } = self.0;
+        let RequestContext { broker, session, header, denials, .. } = self.0;
         let image = broker.shard.cx.view.borrow_image();
         let decision = broker.security.decide(&image, self.client(), operation, deciding);
         broker.metrics.denials.add((!decision.is_allowed).into());
@@ -200,7 +200,7 @@ impl<'a> Access<'a> {
         let is_recorded = if decision.is_allowed { is_notable } else { denials.get() <= DENIALS_RECORDED_MAX };
         if is_recorded {
             broker.security.record(|| Event {
-                client_id: client_id.as_deref().map(cut),
+                client_id: self.0.client_id().as_deref().map(cut),
                 api: Some(format!("{:?}", header.key)),
                 operation: Some(format!("{operation:?}")),
                 resource: Some(format!("{:?}:{}", affected.0, cut(affected.1))),

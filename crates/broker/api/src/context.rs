@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use config::security::Listener;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, StrBytes};
@@ -21,8 +22,8 @@ pub(super) struct RequestContext {
     pub(super) broker: Rc<Broker>,
     pub(super) session: Rc<Session>,
     pub(super) header: Header,
-    /// The client id in this request's header. It may differ between the requests of a session.
-    pub(super) client_id: Option<StrBytes>,
+    /// The client id in this request's header, which is UTF-8. It may differ between the requests of a session.
+    pub(super) client_id: Option<Bytes>,
     /// How many of its parts the ACLs have denied.
     pub(super) denials: Cell<usize>,
     /// Whether the request has started, and whether the next one may. `None` for an API whose requests never run
@@ -31,6 +32,10 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
+    pub(super) fn client_id(&self) -> Option<StrBytes> {
+        self.client_id.clone().map(|id| StrBytes::from_utf8(id).expect("it was checked before the dispatch"))
+    }
+
     pub(super) fn listener(&self) -> &Listener {
         &self.broker.config.process.listeners[self.session.listener]
     }

@@ -53,9 +53,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
-use kafka_protocol::messages::{ApiKey, RequestHeader};
-use kafka_protocol::protocol::Decodable;
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::ApiKey;
 
 use crate::broker::Broker;
 pub use broker::LargeBatches;
@@ -190,6 +189,8 @@ apis! {
 /// A request that is served here, and whose lengths have been checked.
 pub(crate) struct Checked {
     header: Header,
+    /// Where the body begins in the frame.
+    body_at: usize,
     /// The memory that it takes while it is handled, beside its frame; `None`: ApiVersions in an unknown version.
     decoded_bytes: Option<usize>,
 }
@@ -205,16 +206,18 @@ pub(crate) fn check(broker: &Broker, session: &Session, frame: &[u8]) -> Result<
     let header = Header { key: api.key, version, correlation_id: i32::from_be_bytes([c0, c1, c2, c3]) };
     if version < api.min || version > api.max {
         return match api.key {
-            ApiKey::ApiVersions => Ok(Checked { header: Header { version: 0, ..header }, decoded_bytes: None }),
+            ApiKey::ApiVersions => {
+                Ok(Checked { header: Header { version: 0, ..header }, body_at: 0, decoded_bytes: None })
+            }
             // Kafka advertises Produce 0-2 for librdkafka, but refuses them. So do we: see `api_versions`.
             _ => Err(Close::NotServed { key, version }),
         };
     }
     let header_version = api.key.request_header_version(version);
-    let body = &frame[wire::shape::check_header(header_version, frame).map_err(|error| header.malformed(error))?..];
+    let body_at = wire::shape::check_header(header_version, frame).map_err(|error| header.malformed(error))?;
     broker.metrics.requests(key);
-    match wire::shape::check(api.key, version, body, memory::decoded_bytes_max(broker, api.key)) {
-        Ok(size) => Ok(Checked { header, decoded_bytes: Some(size.decoded_bytes) }),
+    match wire::shape::check(api.key, version, &frame[body_at..], memory::decoded_bytes_max(broker, api.key)) {
+        Ok(size) => Ok(Checked { header, body_at, decoded_bytes: Some(size.decoded_bytes) }),
         Err(wire::shape::ShapeError::TooLarge(max)) => Err(Close::TooManyEntries { api: api.key, max }),
         Err(error) => Err(header.malformed(error)),
     }
@@ -234,12 +237,14 @@ impl Checked {
         session: &Rc<Session>,
         mut frame: Bytes,
     ) -> Result<Pending, Close> {
-        let Checked { header, decoded_bytes: Some(decoded_bytes) } = self else {
+        let Checked { header, body_at, decoded_bytes: Some(decoded_bytes) } = self else {
             return wire::api_versions::unsupported_version().into_encoded(broker, self.header).map(Pending::Ready);
         };
-        let header_version = header.key.request_header_version(header.version);
-        let client_id =
-            RequestHeader::decode(&mut frame, header_version).map_err(|error| header.malformed(error))?.client_id;
+        let client_id = session::client_id(&frame).map(|id| frame.slice_ref(id));
+        if !client_id.as_deref().is_none_or(wire::is_text) {
+            return Err(header.malformed("the client id is not UTF-8"));
+        }
+        frame.advance(body_at);
         let broker = broker.clone();
         let session = session.clone();
         let context = RequestContext { broker, session, header, client_id, denials: 0.into(), stage: None };

@@ -40,7 +40,7 @@ async fn beat(context: &RequestContext, request: ConsumerGroupHeartbeatRequest) 
         return Err(Refusal::new(Error::CoordinatorNotAvailable, why));
     }
     let config = broker.config.broker.group_config(broker.image().group_configs(&group_id));
-    let client_id = context.client_id.clone().unwrap_or_default();
+    let client_id = context.client_id().unwrap_or_default();
     let client_host = format!("/{}", context.session.ip());
     let fresh_uuid = if request.member_id.is_empty() { broker.rt.random_uuid().to_string() } else { String::new() };
     let (sender, must_name_member) = (Sender::of(context), context.header.version >= 1);

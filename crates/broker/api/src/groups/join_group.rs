@@ -34,7 +34,7 @@ pub(crate) async fn run(context: &RequestContext, request: JoinGroupRequest) -> 
 async fn join(context: &RequestContext, request: JoinGroupRequest) -> Result<Joined, JoinRefused> {
     let broker = &context.broker;
     let version = context.header.version;
-    let client_id = context.client_id.clone().unwrap_or_default();
+    let client_id = context.client_id().unwrap_or_default();
     let client_host = format!("/{}", context.session.ip());
     let fresh_uuid = broker.rt.random_uuid().to_string();
     let group_id = request.group_id.to_string();

@@ -68,7 +68,7 @@ async fn send_to_coordinator(
 ) -> Result<ShareHeartbeatOutcome, Refusal> {
     let broker = &context.broker;
     let group_id = request.group_id.clone();
-    let client_id = context.client_id.clone().unwrap_or_default();
+    let client_id = context.client_id().unwrap_or_default();
     let client_host = format!("/{}", context.session.ip());
     let heard =
         ask_with_image::<kind::ShareHeartbeat>(broker, &group_id, move |groups, image, now, ticket, effects| {

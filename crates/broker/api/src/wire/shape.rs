@@ -166,7 +166,15 @@ impl Walk<'_> {
         Ok(byte)
     }
 
+    #[inline]
     fn varint(&mut self) -> Result<u64, ShapeError> {
+        match *self.rest {
+            [byte @ ..0x80, ..] => self.skip(1).map(|()| byte.into()),
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Result<u64, ShapeError> {
         let mut value = 0u64;
         for shift in [0, 7, 14, 21, 28] {
             let byte = self.byte()?;
@@ -216,13 +224,20 @@ impl Walk<'_> {
         self.charge(each.saturating_mul(count as usize)).map(|()| count)
     }
 
-    /// Checks the tagged fields of a struct. The decoder skips unknown fields by their stated size, but reads known
-    /// ones by their form and ignores the size. So size and form must agree.
+    /// Checks the tagged fields of a struct. Most structs have none.
+    #[inline]
     fn tags(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
-        if !self.flexible {
-            return Ok(());
+        match if self.flexible { self.varint()? } else { 0 } {
+            0 => Ok(()),
+            count => self.tagged_fields(count, fields),
         }
-        for _ in 0..self.varint()? {
+    }
+
+    /// The decoder skips unknown fields by their stated size, but reads known ones by their form and ignores the size.
+    /// So size and form must agree.
+    #[cold]
+    fn tagged_fields(&mut self, count: u64, fields: &[Field]) -> Result<(), ShapeError> {
+        for _ in 0..count {
             let number = self.varint()?;
             let bytes = self.varint()? as usize;
             let before = self.rest.len();
@@ -249,6 +264,8 @@ impl Walk<'_> {
         self.tags(fields)
     }
 
+    /// Inlined, so that only a nested struct costs a call.
+    #[inline(always)]
     fn field(&mut self, form: &Form) -> Result<(), ShapeError> {
         match form {
             Form::Fixed(bytes) => self.skip(*bytes),

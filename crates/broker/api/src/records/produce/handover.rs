@@ -108,11 +108,12 @@ impl<'a> Handover<'a> {
 
     /// Hands over the remaining batches, and returns all calls.
     #[inline]
-    pub(super) fn finish(mut self) -> SmallVec<ShardCall, 1> {
+    pub(super) fn finish(&mut self) -> SmallVec<ShardCall, 1> {
         self.call_shards();
-        self.calls
+        std::mem::take(&mut self.calls)
     }
 
+    #[inline]
     fn call_shards(&mut self) {
         let Handover { context, arrival, deadline, .. } = *self;
         let RequestContext { broker, session, .. } = context;
@@ -123,7 +124,7 @@ impl<'a> Handover<'a> {
         };
         self.calls.reserve(self.planned.len());
         let together = broker.mesh.call_group(self.planned.len());
-        for PlannedCall { shard, slots, parts, growth } in std::mem::take(&mut self.planned) {
+        for PlannedCall { shard, slots, parts, growth } in self.planned.drain(..) {
             session.affinity.on_call(shard);
             if shard != broker.shard.cx.id {
                 session.on_remote_produce();

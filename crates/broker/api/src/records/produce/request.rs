@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::authorize::Decode;
 use crate::wire::frame::TOPIC_IDS_SINCE;
+use crate::wire::is_text;
 use crate::{Close, Header};
 
 /// First version with compact lengths and tagged fields (KIP-482).
@@ -51,7 +52,6 @@ impl Decode for Request {
 
 impl Request {
     fn read(body: Bytes, version: i16) -> Option<Request> {
-        let is_text = |text: &[u8]| text.is_ascii() || str::from_utf8(text).is_ok();
         let mut entries = Entries { rest: &body, version };
         let id = entries.bytes::<2>().filter(|id| id.is_none_or(is_text))?;
         let (acks, timeout_ms) = (entries.rest.try_get_i16().ok()?, entries.rest.try_get_i32().ok()?);
