@@ -86,6 +86,23 @@ fn requests_before_a_malformed_one_are_still_answered() {
 }
 
 #[test]
+fn a_client_id_may_be_null_or_empty_but_must_be_text() {
+    let (bootstrap, _) = shared::new_topic("ids", 1, &[]);
+    for (id, is_valid) in [(&b"\xff\xff"[..], true), (b"\0\0", true), (b"\0\x02\xc3\xa9", true), (b"\0\x01\xff", false)]
+    {
+        // ApiVersions 0 with correlation id 7.
+        let request = [&[0, 18, 0, 0, 0, 0, 0, 7][..], id].concat();
+        let mut wire = Wire::connect(&bootstrap);
+        wire.send_raw(&frame(&request)).expect("open");
+        if is_valid {
+            assert_eq!(wire.receive::<ApiVersionsRequest>(0, 7).error_code, 0);
+        } else {
+            assert!(wire.is_closed());
+        }
+    }
+}
+
+#[test]
 fn acks_0_gets_no_response() {
     let (bootstrap, topic) = shared::new_topic("silent", 1, &[]);
     let mut wire = Wire::connect(&bootstrap);
