@@ -70,6 +70,15 @@ fn a_leader_that_returns_waits_anew_for_an_earlier_batch() {
 }
 
 #[test]
+fn the_wait_for_a_gap_begins_anew_however_late_a_part_of_it_is_filled() {
+    let mut cluster = with_a_new_leader();
+    assert_eq!(cluster.produce_in_sequence(2, KNOWN, 3), Err(NotLeaderOrFollower));
+    cluster.pass(11 * SECOND);
+    let answers = [1, 3, 2, 3].map(|sequence| cluster.produce_in_sequence(2, KNOWN, sequence));
+    assert_eq!(answers, [Ok(1), Err(NotLeaderOrFollower), Ok(2), Ok(3)]);
+}
+
+#[test]
 fn a_gap_that_no_retry_fills_is_real() {
     let mut cluster = with_a_new_leader();
     let mut twice = |producer| [7, 7].map(|sequence| cluster.produce_in_sequence(2, producer, sequence));

@@ -271,9 +271,7 @@ impl Produces {
             return Err(ProduceError::Storage);
         }
         let offsets = self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)?;
-        if self.refusals.borrow().may_concern(&options.arrival) {
-            self.refusals.borrow_mut().on_stored(part.partition, &part.header);
-        }
+        self.refusals.borrow_mut().on_stored(part.partition, &part.header);
         Ok(offsets)
     }
 

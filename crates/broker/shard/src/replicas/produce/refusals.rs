@@ -53,6 +53,7 @@ struct StoredRefusal {
 struct SentBack {
     leader_epoch: LeaderEpoch,
     first_at: Monotonic,
+    /// See [`RefusalFacts::times_sent_back`].
     times: u8,
 }
 
@@ -66,8 +67,9 @@ pub(super) struct RefusalFacts {
     pub(super) follows_anonymous_refusal: bool,
     /// The shard has refused a batch, and no longer knows which.
     pub(super) follows_forgotten_refusal: bool,
-    /// How often this leader has sent the batch back, and the time since it first did.
+    /// How often this leader has sent the batch back for such refusals.
     pub(super) times_sent_back: u8,
+    /// The time since this leader first sent the batch back, for whatever reason.
     pub(super) since_sent_back: Duration,
 }
 
@@ -92,7 +94,7 @@ impl Refusals {
         Refusals { room: (bytes_max / REFUSAL_BYTES).clamp(2, REFUSALS_MAX), ..Refusals::default() }
     }
 
-    /// Whether any refusal may concern the batches of this request. Mostly none does, and they then need no lookup.
+    /// Whether any refusal may concern the batches of this request. Mostly none does.
     pub(super) fn may_concern(&self, arrival: &Arrival) -> bool {
         self.latest_at.max(arrival.refused_at).is_some_and(|at| arrival.may_be_in_flight_with(at))
     }
@@ -117,10 +119,18 @@ impl Refusals {
             *at = arrival.received.max(*at);
             return;
         }
+        let sent_back = match cause {
+            Cause::Error => None,
+            Cause::Order(leader_epoch) => {
+                let facts = self.facts_about(id, batch, arrival, leader_epoch);
+                let times = (facts.follows_anonymous_refusal || facts.follows_forgotten_refusal).into();
+                Some(SentBack { leader_epoch, first_at: arrival.received, times })
+            }
+        };
         let key = (id, batch.producer_id);
         // It is taken out, so that a batch that now meets an error gives up the room of those that are sent back.
         let stored = self.refused.remove(&key);
-        let mut refusal = StoredRefusal::new(batch, arrival, error, cause);
+        let mut refusal = StoredRefusal::new(batch, arrival, error, sent_back);
         match stored {
             Some(stored) if stored.concerns(batch, arrival) => refusal = stored.followed_by(refusal),
             // It may still matter to another connection of the producer.
@@ -166,6 +176,7 @@ impl Refusals {
     }
 
     /// Forgets the producer's refusal if this batch, which is in the log now, is the refused one or a later one.
+    #[inline]
     pub(super) fn on_stored(&mut self, id: PartitionId, batch: &BatchHeader) {
         let key = (id, batch.producer_id);
         let Some(stored) = self.refused.get_mut(&key) else { return };
@@ -204,13 +215,9 @@ impl Refusals {
 }
 
 impl StoredRefusal {
-    fn new(batch: &BatchHeader, arrival: Arrival, error: ProduceError, cause: Cause) -> StoredRefusal {
+    fn new(batch: &BatchHeader, arrival: Arrival, error: ProduceError, sent_back: Option<SentBack>) -> StoredRefusal {
         let Arrival { received, connection, .. } = arrival;
         let BatchHeader { producer_epoch, base_sequence, .. } = *batch;
-        let sent_back = match cause {
-            Cause::Error => None,
-            Cause::Order(leader_epoch) => Some(SentBack { leader_epoch, first_at: received, times: 1 }),
-        };
         StoredRefusal { producer_epoch, base_sequence, error, sent_back, received, connection, last_received: received }
     }
 
@@ -234,7 +241,7 @@ impl StoredRefusal {
             0 => {
                 let sent_back = match (self.sent_back, next.sent_back) {
                     (Some(before), Some(now)) if before.leader_epoch == now.leader_epoch => {
-                        Some(SentBack { times: before.times.saturating_add(1), ..before })
+                        Some(SentBack { times: before.times.saturating_add(now.times), ..before })
                     }
                     (before, now) => now.or(before),
                 };

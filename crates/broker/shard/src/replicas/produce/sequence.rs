@@ -39,8 +39,10 @@ use super::refusals::RefusalFacts;
 /// For how long a new leader answers a gap in a producer's sequence numbers with a retriable error, in case the missing
 /// batch still comes. Even on a busy machine, the client has had time to send that batch by then.
 const SEQUENCE_GAP_WAIT: Duration = Duration::from_secs(2);
-/// How often a batch is sent back for refusals that may be other producers'. They could otherwise keep it out for ever.
-const RETRIES_FOR_OTHERS_MAX: u8 = 10;
+/// A batch is sent back this often, and for this long, for refusals that may be other producers'. Without a limit, they
+/// could keep it out for ever.
+const RETRIES_FOR_OTHERS: u8 = 10;
+const WAIT_FOR_OTHERS: Duration = Duration::from_secs(10);
 
 /// What the log's producer table says about a batch.
 type ProducerTableVerdict = Result<ProducerVerdict, SequenceError>;
@@ -207,7 +209,8 @@ impl OvertakingFacts {
         // A gap behind an anonymous refusal gets the usual error, because most such batches never come again.
         let follows_refusal =
             refusals.follows_forgotten_refusal || (refusals.follows_anonymous_refusal && is_uncertain);
-        let awaits_refused = follows_refusal && refusals.times_sent_back < RETRIES_FOR_OTHERS_MAX;
+        let has_waited = refusals.times_sent_back >= RETRIES_FOR_OTHERS && refusals.since_sent_back >= WAIT_FOR_OTHERS;
+        let awaits_refused = follows_refusal && !has_waited;
         let awaits_redirected = self.is_leader_new && refusals.since_sent_back < SEQUENCE_GAP_WAIT;
         let may_overtake = batch.base_sequence != 0 && (awaits_refused || awaits_redirected);
         refusals.earlier_batch_error.or(may_overtake.then_some(ProduceError::NotLeader))

@@ -26,6 +26,11 @@ fn at(seconds: u64) -> Arrival {
     Arrival { connection: ConnectionId(time(0)), received: time(seconds), unstored_since: None, refused_at: None }
 }
 
+/// A request behind one that its connection has just refused.
+fn behind_refusal(seconds: u64) -> Arrival {
+    Arrival { refused_at: Some(time(seconds)), ..at(seconds) }
+}
+
 /// A request that its connection has held up behind one that was not stored.
 fn held_up(from: u64, until: u64) -> Arrival {
     Arrival { unstored_since: Some(time(from)), ..at(until) }
@@ -45,7 +50,7 @@ fn only_the_times_that_one_batch_is_sent_back_are_counted_however_slowly_it_retu
     let mut refusals = Refusals::new(usize::MAX);
     let steps = [(0, 1, Cause::Error), (3, 1, ORDER), (99, 1, ORDER), (100, 0, ORDER), (200, 5, Cause::Error)];
     let counts = steps.map(|(seconds, sequence, cause)| {
-        refusals.on_refused(ID, &batch(1, sequence), at(seconds), NotLeader, cause);
+        refusals.on_refused(ID, &batch(1, sequence), behind_refusal(seconds), NotLeader, cause);
         let facts = facts(&refusals, &batch(1, sequence), at(300));
         (facts.times_sent_back, facts.since_sent_back.as_secs())
     });
@@ -53,10 +58,18 @@ fn only_the_times_that_one_batch_is_sent_back_are_counted_however_slowly_it_retu
 }
 
 #[test]
+fn the_wait_of_a_new_leader_uses_up_no_retries() {
+    let mut refusals = Refusals::new(usize::MAX);
+    (0..3).for_each(|seconds| refusals.on_refused(ID, &batch(1, 1), at(seconds), NotLeader, ORDER));
+    let facts = facts(&refusals, &batch(1, 1), at(3));
+    assert_eq!((facts.times_sent_back, facts.since_sent_back.as_secs()), (0, 3));
+}
+
+#[test]
 fn each_leadership_sends_a_batch_back_anew() {
     let mut refusals = Refusals::new(usize::MAX);
     let counts = [(0, Cause::Order(LeaderEpoch(0))), (30, ORDER), (31, Cause::Error)].map(|(seconds, cause)| {
-        refusals.on_refused(ID, &batch(1, 1), at(seconds), NotLeader, cause);
+        refusals.on_refused(ID, &batch(1, 1), behind_refusal(seconds), NotLeader, cause);
         let facts = facts(&refusals, &batch(1, 1), at(40));
         (facts.times_sent_back, facts.since_sent_back.as_secs())
     });

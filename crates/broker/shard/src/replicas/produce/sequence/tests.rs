@@ -96,6 +96,20 @@ fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
         ("anonymous, unknown", 9, FIRST, anonymous, Retry(NotLeader)),
         ("anonymous, gap", 9, instead_of_5(9), anonymous, Refuse(OutOfOrderSequence)),
         ("anonymous again", 9, FIRST, sent_back(anonymous, 9), Retry(NotLeader)),
+        (
+            "anonymous, quick retries",
+            9,
+            FIRST,
+            with(sent_back(anonymous, 9), |it| it.overtaking.refusals.times_sent_back = 90),
+            Retry(NotLeader),
+        ),
+        (
+            "anonymous, slow retries",
+            9,
+            FIRST,
+            with(sent_back(anonymous, 90), |it| it.overtaking.refusals.times_sent_back = 9),
+            Retry(NotLeader),
+        ),
         ("anonymous for ever", 9, FIRST, sent_back(anonymous, 10), Append),
         ("its own batch for ever", 9, FIRST, behind(sent_back(anonymous, 99)), Retry(Storage)),
     ]);
