@@ -69,7 +69,7 @@ pub(super) struct RefusalFacts {
     pub(super) follows_forgotten_refusal: bool,
     /// How often this leader has sent the batch back for such refusals.
     pub(super) times_sent_back: u8,
-    /// The time since this leader first sent the batch back, for whatever reason.
+    /// The time since this leader first did so, or else since it first sent the batch back for another reason.
     pub(super) since_sent_back: Duration,
 }
 
@@ -240,6 +240,8 @@ impl StoredRefusal {
             ..0 => StoredRefusal { last_received, ..next },
             0 => {
                 let sent_back = match (self.sent_back, next.sent_back) {
+                    // The wait behind a refusal begins anew, however long a new leader has waited.
+                    (Some(before), Some(now)) if before.times == 0 && now.times > 0 => Some(now),
                     (Some(before), Some(now)) if before.leader_epoch == now.leader_epoch => {
                         Some(SentBack { times: before.times.saturating_add(now.times), ..before })
                     }

@@ -58,11 +58,14 @@ fn only_the_times_that_one_batch_is_sent_back_are_counted_however_slowly_it_retu
 }
 
 #[test]
-fn the_wait_of_a_new_leader_uses_up_no_retries() {
+fn the_wait_of_a_new_leader_shortens_no_wait_behind_a_refusal() {
     let mut refusals = Refusals::new(usize::MAX);
-    (0..3).for_each(|seconds| refusals.on_refused(ID, &batch(1, 1), at(seconds), NotLeader, ORDER));
-    let facts = facts(&refusals, &batch(1, 1), at(3));
-    assert_eq!((facts.times_sent_back, facts.since_sent_back.as_secs()), (0, 3));
+    let counts = [at(0), at(1), behind_refusal(20), behind_refusal(21)].map(|arrival| {
+        refusals.on_refused(ID, &batch(1, 1), arrival, NotLeader, ORDER);
+        let facts = facts(&refusals, &batch(1, 1), at(25));
+        (facts.times_sent_back, facts.since_sent_back.as_secs())
+    });
+    assert_eq!(counts, [(0, 25), (0, 25), (1, 5), (2, 5)]);
 }
 
 #[test]
