@@ -38,7 +38,7 @@ use config::deleting::Disagreement;
 use config::running::Running;
 use extensions::trouble::Trouble;
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::image::Image;
 use model::BrokerId;
 use runtime::Rt;
@@ -146,7 +146,7 @@ async fn ask(shared: &Shared, broker: BrokerId, is_fenced: bool, question: &Ques
     shared.ask(broker, question, if is_fenced { ANSWER_MAX / 6 } else { ANSWER_MAX }).await
 }
 
-fn content(view: &View<'_>, timeline: &Timeline) -> Markup {
+fn content(view: &View<'_>, timeline: &Timeline) -> Html {
     match view.query {
         PageQuery { topic: Some(_), .. } => topic::sections(view),
         PageQuery { group: Some(label), .. } => group::sections(view, label),

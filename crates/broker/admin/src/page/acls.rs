@@ -5,7 +5,7 @@
 
 use auth::acl::{Acl, Pattern, Permission, ResourceType};
 use extensions::trouble::{Kind, Trouble};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::image::Acls;
 
 use super::View;
@@ -13,7 +13,7 @@ use super::cells::{badge, card, extent, pages, table};
 use super::units::count;
 use crate::excerpt::{Excerpt, PAGE_ROWS, label};
 
-pub(super) fn section(view: &View<'_>) -> Markup {
+pub(super) fn section(view: &View<'_>) -> Html {
     let (query, security) = (view.query, &view.config.security);
     let found = view.image.acls().iter().filter(|acl| query.finds(&acl.principal) || query.finds(&acl.name));
     let acls = Excerpt::page(found.collect(), query.page, PAGE_ROWS);
@@ -30,13 +30,13 @@ pub(super) fn section(view: &View<'_>) -> Markup {
     }
 }
 
-pub(super) fn of_topic(view: &View<'_>, name: &str) -> Markup {
+pub(super) fn of_topic(view: &View<'_>, name: &str) -> Html {
     let found = view.image.acls().iter().filter(|acl| acl.resource_type == ResourceType::Topic && acl.covers(name));
     let acls = Excerpt::page(found.collect(), 0, PAGE_ROWS);
     html! { @if view.config.security.has_authorizer { (list(view, &acls.rows, &extent(&acls))) } }
 }
 
-fn list(view: &View<'_>, acls: &[&Acl], note: &Markup) -> Markup {
+fn list(view: &View<'_>, acls: &[&Acl], note: &Html) -> Html {
     if !view.config.security.admin_asks_password {
         let why = html! {
             p .note { "The page shows ACLs only if " code { "admin.authentication" } " is set. Run " code { "chronik acl list" } "." }

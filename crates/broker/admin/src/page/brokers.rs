@@ -3,7 +3,7 @@
 //! *Invariants*: a figure that a silent broker would have to supply is a dash, never a zero.
 
 use cluster::quorum::Unanswered;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::image::Broker;
 use model::BrokerId;
 
@@ -17,7 +17,7 @@ use crate::report::broker::Stored;
 use crate::report::{Disk, FULL_SHARE, READY, Shard};
 use crate::timeline::Timeline;
 
-pub(super) fn one(view: &View<'_>, id: BrokerId, timeline: &Timeline) -> Markup {
+pub(super) fn one(view: &View<'_>, id: BrokerId, timeline: &Timeline) -> Html {
     let Some(broker) = view.image.brokers().get(&id) else {
         return html! { p #missing .note { "There is no such broker." } };
     };
@@ -46,7 +46,7 @@ pub(super) fn is_shown(view: &View<'_>, broker: BrokerId) -> bool {
 }
 
 /// The overview has no table of disks, so it shows each broker's fullest disk in place of the version.
-pub(super) fn list(view: &View<'_>) -> Markup {
+pub(super) fn list(view: &View<'_>) -> Html {
     let image = view.image;
     let is_overview = view.query.tab == Tab::Overview;
     let row = |broker: &Broker| {
@@ -106,7 +106,7 @@ pub(super) fn list(view: &View<'_>) -> Markup {
     table("brokers", title, &html! { "metadata level " (image.level()) }, &columns, rows)
 }
 
-fn state(view: &View<'_>, broker: &Broker) -> Markup {
+fn state(view: &View<'_>, broker: &Broker) -> Html {
     let since = || view.up_at_ms.get(&broker.id).map(|at_ms| format!("since {}", units::moment(*at_ms, view.wall_ms)));
     let (class, state, detail) = match &view.reports[&broker.id] {
         Ok(report) if report.state != READY => ("warning", &*report.state, None),
@@ -122,7 +122,7 @@ fn state(view: &View<'_>, broker: &Broker) -> Markup {
 }
 
 /// One column for each shard, as high as its share of a processor.
-fn load(shards: &[Shard]) -> Markup {
+fn load(shards: &[Shard]) -> Html {
     let width = (80 / shards.len().max(1)).clamp(2, 10);
     let busiest = shards.iter().map(|shard| shard.busy).fold(0.0, f64::max);
     html! {
@@ -140,7 +140,7 @@ fn load(shards: &[Shard]) -> Markup {
     }
 }
 
-pub(super) fn disks(view: &View<'_>) -> Markup {
+pub(super) fn disks(view: &View<'_>) -> Html {
     let reports = view.answers().filter(|(broker, _)| is_shown(view, *broker));
     let all = reports.flat_map(|(broker, report)| report.disks.iter().map(move |disk| (broker, disk)));
     let rows = all.map(|(broker, disk)| {
@@ -163,7 +163,7 @@ pub(super) fn disks(view: &View<'_>) -> Markup {
     table("disks", "Disks", &html! {}, &["Broker", "State", "Directory", "Used", ">Free", ">Size"], rows)
 }
 
-fn shards(shards: &[Shard]) -> Markup {
+fn shards(shards: &[Shard]) -> Html {
     let rows = shards.iter().enumerate().map(|(index, shard)| {
         html! {
             td { (index) }
@@ -177,12 +177,12 @@ fn shards(shards: &[Shard]) -> Markup {
     table("shards", "Shards", &html! {}, &["Shard", "Load", ">CPU wait", ">Replicas", ">Produced", ">p99"], rows)
 }
 
-fn listeners(broker: &Broker) -> Markup {
+fn listeners(broker: &Broker) -> Html {
     let rows = broker.endpoints.iter().map(|it| html! { td { (it.listener) } td { (it.host) ":" (it.port) } });
     table("listeners", "Listeners", &html! {}, &["Name", "Advertised address"], rows)
 }
 
-fn topics(view: &View<'_>, topics: &Excerpt<Stored>) -> Markup {
+fn topics(view: &View<'_>, topics: &Excerpt<Stored>) -> Html {
     let rows = topics.rows.iter().map(|topic| {
         html! {
             (topic_link(&topic.name, &topic.name))

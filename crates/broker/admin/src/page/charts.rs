@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use super::units;
 
@@ -35,7 +35,7 @@ pub(super) struct Series {
 #[derive(Default)]
 pub(super) struct Chart {
     pub(super) title: &'static str,
-    pub(super) note: Markup,
+    pub(super) note: Html,
     /// The time between two values.
     pub(super) step: Duration,
     pub(super) scale: Scale,
@@ -66,10 +66,8 @@ impl Chart {
         let lines = self.series.iter().map(|it| format!("{} {}", it.name, self.scale.0(it.values[age])));
         format!("{}\n{}", self.ago(age), Vec::from_iter(lines).join("\n"))
     }
-}
 
-impl Render for Chart {
-    fn render(&self) -> Markup {
+    fn figure(&self) -> Html {
         let (Scale(show, round), count) = (self.scale, self.series.len());
         let length = self.series.first().map_or(0, |it| it.values.len());
         let highest =
@@ -112,6 +110,12 @@ impl Render for Chart {
                 @if let Some(name) = &self.shade_name { span { i .shade {} (name) } }
             }
         } }
+    }
+}
+
+impl ToHtml for Chart {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(self.figure());
     }
 }
 

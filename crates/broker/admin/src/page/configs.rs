@@ -2,7 +2,7 @@
 
 use config::running::Running;
 use config::topic::describe;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::image::Topic;
 use units::shown_value;
 
@@ -10,7 +10,7 @@ use super::cells::{DASH, card, grid};
 use super::units::count;
 use crate::report::broker::Setting;
 
-pub(super) fn section(title: &str, note: &str, all: &[Setting]) -> Markup {
+pub(super) fn section(title: &str, note: &str, all: &[Setting]) -> Html {
     let row = |it: &Setting| {
         html! {
             td title=(it.meaning) { (it.name) }

@@ -1,7 +1,7 @@
 //! The table of deleted topics that can still be brought back, the latest first.
 
 use config::running::Running;
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::kafka_id;
 use units::{shown_value, time};
 
@@ -12,7 +12,7 @@ use crate::excerpt::{Excerpt, PAGE_ROWS};
 
 const UNDO: &str = "delete.topic.undo.ms";
 
-pub(super) fn section(view: &View<'_>) -> Markup {
+pub(super) fn section(view: &View<'_>) -> Html {
     let undo_ms = Running::of(view.config, view.image, view.me).broker().delete_topic_undo_ms;
     let mut found = Vec::from_iter(view.image.hidden_topics().filter(|topic| view.query.finds(&topic.name)));
     found.reverse();

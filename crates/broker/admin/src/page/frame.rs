@@ -1,12 +1,12 @@
 //! What every page has around its content: the tabs, the search, the verdict and the footer.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::cells::ids;
 use super::query::Tab;
 use super::{View, troubles};
 
-pub(super) fn around(view: &View<'_>, content: &Markup) -> Markup {
+pub(super) fn around(view: &View<'_>, content: &Html) -> Html {
     let (query, troubles) = (view.query, troubles::find(view));
     let silent = Vec::from_iter(view.image.live_brokers().map(|it| it.id).filter(|id| view.report(*id).is_none()));
     let (searched, hint) = match query.tab {

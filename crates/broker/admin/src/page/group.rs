@@ -4,7 +4,7 @@
 
 use cluster::quorum::Unanswered;
 use extensions::lag::Note;
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::BrokerId;
 
 use super::cells::{DASH, badge, figure, pages, table, topic_link};
@@ -16,7 +16,7 @@ use crate::excerpt::{Excerpt, PAGE_ROWS, is_shortened};
 use crate::history::INTERVAL;
 use crate::report::group::{Detail, Member, Opened, Partition, coordinator};
 
-pub(super) fn sections(view: &View<'_>, label: &str) -> Markup {
+pub(super) fn sections(view: &View<'_>, label: &str) -> Html {
     let summary = view.answers().find_map(|(id, report)| Some((id, report.groups.iter().find(|it| it.id == label)?)));
     let detail = view.answers().find_map(|(_, report)| match report.group.as_ref()? {
         Opened::Found(detail) => Some(detail),
@@ -61,7 +61,7 @@ fn of_broker(view: &View<'_>, broker: BrokerId, role: &str) -> Option<String> {
 }
 
 /// Where the lag was unknown, the line stays level and is shaded.
-fn history(Detail { history, trend, .. }: &Detail) -> Markup {
+fn history(Detail { history, trend, .. }: &Detail) -> Html {
     let Some(mut last) = history.iter().rev().find_map(|it| *it) else { return html! {} };
     let level = Vec::from_iter(history.iter().rev().map(|sample| {
         last = sample.unwrap_or(last);
@@ -87,7 +87,7 @@ fn history(Detail { history, trend, .. }: &Detail) -> Markup {
     html! { section #charts .columns { (records) (seconds) } }
 }
 
-fn members(query: &PageQuery, members: &Excerpt<Member>) -> Markup {
+fn members(query: &PageQuery, members: &Excerpt<Member>) -> Html {
     let row = |member: &Member| {
         html! {
             td .name { bdi { (member.id) } @if let Some(id) = &member.instance_id { small { "instance " bdi { (id) } } } }
@@ -102,7 +102,7 @@ fn members(query: &PageQuery, members: &Excerpt<Member>) -> Markup {
     table("members", "Members", &note, &columns, members.rows.iter().map(row))
 }
 
-fn partitions(query: &PageQuery, Detail { partitions, is_share, .. }: &Detail) -> Markup {
+fn partitions(query: &PageQuery, Detail { partitions, is_share, .. }: &Detail) -> Html {
     let row = |partition: &Partition| {
         html! {
             (topic_link(&partition.topic, &format!("{}-{}", partition.topic, partition.index)))

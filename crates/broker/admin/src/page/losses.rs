@@ -1,7 +1,7 @@
 //! The table of what the loss of one site, rack or broker would stop.
 
 use config::running::Running;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::survival::Loss;
 
 use super::View;
@@ -11,7 +11,7 @@ use crate::domains;
 use crate::excerpt::PAGE_ROWS;
 
 /// A broker has a row only if its loss would stop anything.
-pub(super) fn section(view: &View<'_>) -> Markup {
+pub(super) fn section(view: &View<'_>) -> Html {
     let losses = domains::losses(view.image, &Running::of(view.config, view.image, view.me).broker());
     let row = |loss: &Loss| {
         html! {

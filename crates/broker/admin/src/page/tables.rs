@@ -4,7 +4,7 @@
 
 use config::running::Running;
 use config::topic::is_importing;
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::image::{Topic, is_tiered};
 use metrics::QueueCounts;
 use model::{BrokerId, PartitionId};
@@ -39,7 +39,7 @@ fn remote_size(view: &View<'_>, topic: &Topic, indexes: impl IntoIterator<Item =
     is_tiered(&topic.configs).then(|| bytes(indexes.into_iter().filter_map(size).sum::<u64>() as f64))
 }
 
-pub(super) fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionRow<'_>>, note: &Markup) -> Markup {
+pub(super) fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionRow<'_>>, note: &Html) -> Html {
     let has_tiers = rows.rows.iter().any(|row| is_tiered(&row.topic.configs));
     let row = |row: &PartitionRow<'_>| {
         let (partition, (class, text)) = (row.partition, state(row.state));
@@ -66,12 +66,12 @@ pub(super) fn partitions(view: &View<'_>, title: &str, rows: &Excerpt<PartitionR
     table("partitions", title, note, &[&columns, sizes].concat(), rows.rows.iter().map(row))
 }
 
-pub(super) fn partitions_in_trouble(view: &View<'_>) -> Markup {
+pub(super) fn partitions_in_trouble(view: &View<'_>) -> Html {
     let rows = &view.rows.in_trouble;
     html! { @if rows.total > 0 { (partitions(view, "Partitions in trouble", rows, &extent(rows))) } }
 }
 
-pub(super) fn moves(view: &View<'_>) -> Markup {
+pub(super) fn moves(view: &View<'_>) -> Html {
     let row = |row: &PartitionRow<'_>| {
         let size_on = |broker| replica(view, row, broker).map(|it| it.size as f64);
         let size = size_on(row.partition.leader);
@@ -89,7 +89,7 @@ pub(super) fn moves(view: &View<'_>) -> Markup {
 }
 
 /// The worst groups of the cluster, or of the topic that the page is about.
-pub(super) fn groups(view: &View<'_>) -> Markup {
+pub(super) fn groups(view: &View<'_>) -> Html {
     let reports = || view.answers().filter(|(_, report)| report.groups_of == view.query.topic);
     let all = reports().flat_map(|(broker, report)| report.groups.iter().map(move |group| (broker, group)));
     let mut rows: Vec<_> = all.collect();
@@ -111,7 +111,7 @@ pub(super) fn groups(view: &View<'_>) -> Markup {
 }
 
 /// Each group comes with its coordinator.
-pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &[(BrokerId, &Group)]) -> Markup {
+pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Html, groups: &[(BrokerId, &Group)]) -> Html {
     let rows = groups.iter().map(|(broker, group)| {
         html! {
             (group_link(&group.id))
@@ -131,7 +131,7 @@ pub(super) fn some_groups(view: &View<'_>, title: &str, note: &Markup, groups: &
 }
 
 /// It is absent until a share group has got records.
-pub(super) fn queues(view: &View<'_>) -> Markup {
+pub(super) fn queues(view: &View<'_>) -> Html {
     let all = view.answers().flat_map(|(broker, report)| report.queues.rows.iter().map(move |it| (broker, it)));
     let mut all = Vec::from_iter(all);
     all.sort_by_key(|&(_, it)| (it.counts.rank(), &it.group, &it.topic));
@@ -151,7 +151,7 @@ pub(super) fn queues(view: &View<'_>) -> Markup {
     html! { @if total > 0 { (table("queues", "Records of share groups", &note, &columns, rows)) } }
 }
 
-pub(super) fn topics(view: &View<'_>) -> Markup {
+pub(super) fn topics(view: &View<'_>) -> Html {
     let has_tiers = view.rows.topics.rows.iter().any(|row| is_tiered(&row.topic.configs));
     let running = Running::of(view.config, view.image, view.me);
     let row = |TopicRow { topic, worst, affected }: &TopicRow<'_>| {

@@ -3,7 +3,7 @@
 //! *Invariants*: like ACLs, users are shown only behind a password. The page says which brokers' figures it lacks.
 
 use extensions::load::{Busiest, ClientRates, Selection, ShardRates, TopicRates, Usage};
-use maud::{Markup, html};
+use maud::{Html, html};
 use model::BrokerId;
 
 use super::View;
@@ -14,7 +14,7 @@ use crate::report::FULL_SHARE;
 
 const TABLE_ROWS_MAX: usize = 20;
 
-pub(super) fn sections(view: &View<'_>) -> Markup {
+pub(super) fn sections(view: &View<'_>) -> Html {
     let parts = Vec::from_iter(view.answers().filter_map(|(_, report)| report.busiest.clone()));
     let has_figures = !parts.is_empty();
     let busiest = Busiest::sum(parts).select(Selection { order: view.query.order, rows: TABLE_ROWS_MAX });
@@ -36,7 +36,7 @@ pub(super) fn sections(view: &View<'_>) -> Markup {
     }
 }
 
-fn clients_table(view: &View<'_>, busiest: &Busiest) -> Markup {
+fn clients_table(view: &View<'_>, busiest: &Busiest) -> Html {
     let shows_users = view.config.security.admin_asks_password;
     let rows = busiest.clients.iter().map(|ClientRates { client, usage }| {
         html! {
@@ -74,7 +74,7 @@ fn clients_table(view: &View<'_>, busiest: &Busiest) -> Markup {
     table("clients", "Busiest clients", &note, &columns, rows.chain(others))
 }
 
-fn usage_cells(usage: &Usage) -> Markup {
+fn usage_cells(usage: &Usage) -> Html {
     html! {
         (figure(Some(rate(usage.produced_bytes))))
         (figure(Some(rate(usage.consumed_bytes))))
@@ -87,11 +87,11 @@ fn usage_cells(usage: &Usage) -> Markup {
     }
 }
 
-fn per_second_cell(per_second: f64) -> Markup {
+fn per_second_cell(per_second: f64) -> Html {
     figure(Some(if per_second < 10.0 { short((per_second * 10.0).round() / 10.0) } else { number(per_second.round()) }))
 }
 
-fn topics_table(topics: &[TopicRates]) -> Markup {
+fn topics_table(topics: &[TopicRates]) -> Html {
     let rows = topics.iter().map(|it| {
         html! {
             (topic_link(&it.topic, &it.topic))
@@ -103,7 +103,7 @@ fn topics_table(topics: &[TopicRates]) -> Markup {
     table("topics", "Busiest topics", &html! {}, &["Topic", ">Produced", ">Consumed", ">New records/s"], rows)
 }
 
-fn shards_table(shards: &[ShardRates]) -> Markup {
+fn shards_table(shards: &[ShardRates]) -> Html {
     let rows = shards.iter().map(|it| {
         html! {
             (broker_link(BrokerId(it.broker)))

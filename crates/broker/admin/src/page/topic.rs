@@ -4,14 +4,14 @@
 
 use config::running::Running;
 use config::topic::describe;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::cells::{ids, pages};
 use super::query::{PageQuery, Tab};
 use super::{View, acls, configs, tables};
 use crate::report::broker::Setting;
 
-pub(super) fn sections(view: &View<'_>) -> Markup {
+pub(super) fn sections(view: &View<'_>) -> Html {
     let Some(row) = view.rows.topics.rows.first() else {
         return missing(view);
     };
@@ -32,7 +32,7 @@ pub(super) fn sections(view: &View<'_>) -> Markup {
     }
 }
 
-fn missing(view: &View<'_>) -> Markup {
+fn missing(view: &View<'_>) -> Html {
     let Some(deleted) = view.image.hidden_topics().find(|it| view.query.topic.as_deref() == Some(&it.name)) else {
         return html! { p #missing .note { "There is no such topic." } };
     };

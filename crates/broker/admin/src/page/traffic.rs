@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use extensions::load::Times;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::cells::ids;
 use super::charts::{self, Chart, Series};
@@ -17,7 +17,7 @@ const POINTS: usize = 150;
 /// The stages of `chronik_produce_stage_ms`. The last two add up to its stage `acks`.
 const STAGES: [&str; 4] = ["queue", "append", "acks: flush", "acks: waiting"];
 
-pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Markup {
+pub(super) fn section(view: &View<'_>, timeline: &Timeline) -> Html {
     let query = view.query;
     let joined = if query.shows_hour { LENGTH / POINTS } else { 1 };
     let mut past = timeline.past(query.broker, POINTS * joined);

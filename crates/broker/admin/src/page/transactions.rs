@@ -4,7 +4,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::controller::transactions_topic;
 use metrics::OpenTransaction;
 use model::BrokerId;
@@ -16,7 +16,7 @@ use super::units::number;
 use crate::excerpt::{Excerpt, PAGE_ROWS};
 use crate::report::transactions::Listed;
 
-pub(super) fn sections(view: &View<'_>) -> Markup {
+pub(super) fn sections(view: &View<'_>) -> Html {
     let lists = Vec::from_iter(view.answers().filter_map(|(id, report)| Some((id, report.transactions.as_ref()?))));
     let earlier = Vec::from_iter(view.answers().filter(|(_, report)| report.transactions.is_none()).map(|(id, _)| id));
     let lacks_leader =
@@ -42,7 +42,7 @@ pub(super) fn sections(view: &View<'_>) -> Markup {
     }
 }
 
-fn open(lists: &[(BrokerId, &Listed)]) -> Markup {
+fn open(lists: &[(BrokerId, &Listed)]) -> Html {
     let mut all = Vec::from_iter(lists.iter().flat_map(|(id, listed)| listed.open.rows.iter().map(|it| (*id, it))));
     all.sort_by_key(|(_, it)| (Reverse(it.age_ms), &it.id));
     let total = lists.iter().map(|(_, listed)| listed.open.total).sum();
@@ -64,7 +64,7 @@ fn open(lists: &[(BrokerId, &Listed)]) -> Markup {
     table("transactions", "Open transactions", &html! { (extent(&open)) ", the oldest first" }, &columns, rows)
 }
 
-fn late(lists: &[(BrokerId, &Listed)]) -> Markup {
+fn late(lists: &[(BrokerId, &Listed)]) -> Html {
     let mut all = Vec::from_iter(lists.iter().flat_map(|(id, listed)| listed.late.rows.iter().map(|it| (it, *id))));
     all.sort_unstable();
     let total = lists.iter().map(|(_, listed)| listed.late.total).sum();

@@ -9,7 +9,7 @@ use config::deleting::Disagreement;
 use config::running::{Running, Throttles};
 use config::topic::{effective, is_importing};
 use extensions::trouble::{Kind, Severity, Trouble};
-use maud::{Markup, html};
+use maud::{Html, html};
 use metadata::image::{Broker, Image, Topic};
 
 use super::View;
@@ -151,7 +151,7 @@ pub(super) fn headline(troubles: &[Trouble]) -> String {
 }
 
 /// The verdict is that of `chronik health`. The list under it is unfolded only on the overview.
-pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Markup {
+pub(super) fn section(view: &View<'_>, troubles: &[Trouble]) -> Html {
     let (image, problems) = (view.image, troubles.iter().filter(|it| it.fails_health()).count());
     let worst = troubles.first().filter(|it| it.fails_health());
     let counts = [(problems, "problem"), (troubles.len() - problems, "note")];
