@@ -110,9 +110,14 @@ impl SendWindow {
         self.unconfirmed_grant = Some(grant.number);
     }
 
+    /// Whether the follower must be told now that its latest grant is obeyed.
+    pub(crate) fn has_obeyed(&self, in_flight_bytes: usize) -> bool {
+        self.unconfirmed_grant.is_some() && in_flight_bytes <= self.bytes
+    }
+
     /// The number of the grant that the follower must be told is obeyed now.
     pub(crate) fn take_obeyed(&mut self, in_flight_bytes: usize) -> Option<u32> {
-        self.unconfirmed_grant.take_if(|_| in_flight_bytes <= self.bytes)
+        if self.has_obeyed(in_flight_bytes) { self.unconfirmed_grant.take() } else { None }
     }
 
     /// Called when batches are sent. Returns the need that the follower must be told of. Needs are powers of two, so

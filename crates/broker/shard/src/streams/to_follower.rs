@@ -288,11 +288,13 @@ impl StreamToFollower {
         let Some(progress) = state.progress_in_session(id, session) else { return };
         let is_behind = progress.cursor.next_offset < log_end;
         let acked = progress.on_ack(flushed_end_offset);
-        let was_full = state.disk_chunk.is_some() || self.window.borrow().room(state.in_flight) == 0;
+        let window = self.window.borrow();
+        let was_full = state.disk_chunk.is_some() || window.room(state.in_flight) == 0;
         state.in_flight -= acked;
         self.traffic.on_acked(acked.bytes);
         self.acked.notify();
-        if is_behind && state.make_ready(id) || was_full {
+        // Copies can exceed a lowered window without filling it. The follower waits for those bytes all the same.
+        if is_behind && state.make_ready(id) || was_full || window.has_obeyed(state.in_flight.bytes) {
             self.wake_sender.notify();
         }
     }
