@@ -7,11 +7,11 @@
   <packaging>pom</packaging>
   <properties>
     <!-- The latest release that has a connector for Kafka. -->
-    <flink.version>2.2.1</flink.version>
+    <flink.version>2.3.1</flink.version>
   </properties>
   <dependencies>
     <dependency><groupId>org.apache.flink</groupId><artifactId>flink-clients</artifactId><version>${flink.version}</version></dependency>
     <dependency><groupId>org.apache.flink</groupId><artifactId>flink-connector-base</artifactId><version>${flink.version}</version></dependency>
-    <dependency><groupId>org.apache.flink</groupId><artifactId>flink-connector-kafka</artifactId><version>5.0.0-2.2</version></dependency>
+    <dependency><groupId>org.apache.flink</groupId><artifactId>flink-connector-kafka</artifactId><version>5.1.0-2.3</version></dependency>
   </dependencies>
 </project>

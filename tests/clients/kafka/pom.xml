@@ -19,7 +19,7 @@
     <dependencies>
       <!-- All parts of JUnit need the same version, whichever Kafka's poms ask for. -->
       <dependency>
-        <groupId>org.junit</groupId><artifactId>junit-bom</artifactId><version>5.14.4</version>
+        <groupId>org.junit</groupId><artifactId>junit-bom</artifactId><version>6.1.3</version>
         <type>pom</type><scope>import</scope>
       </dependency>
     </dependencies>
@@ -117,19 +117,19 @@
       <groupId>org.junit.platform</groupId><artifactId>junit-platform-launcher</artifactId>
     </dependency>
     <dependency>
-      <groupId>org.mockito</groupId><artifactId>mockito-junit-jupiter</artifactId><version>5.20.0</version>
+      <groupId>org.mockito</groupId><artifactId>mockito-junit-jupiter</artifactId><version>5.25.0</version>
     </dependency>
     <dependency>
       <groupId>org.hamcrest</groupId><artifactId>hamcrest</artifactId><version>3.0</version>
     </dependency>
     <dependency>
-      <groupId>org.bouncycastle</groupId><artifactId>bcpkix-jdk18on</artifactId><version>1.80</version>
+      <groupId>org.bouncycastle</groupId><artifactId>bcpkix-jdk18on</artifactId><version>1.87</version>
     </dependency>
     <dependency>
-      <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-core</artifactId><version>2.25.5</version>
+      <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-core</artifactId><version>2.26.1</version>
     </dependency>
     <dependency>
-      <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId><version>2.25.5</version>
+      <groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId><version>2.26.1</version>
     </dependency>
   </dependencies>
   <profiles>
@@ -178,7 +178,10 @@
           <groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId>
           <version>${release}</version><classifier>test-fixtures</classifier>
         </dependency>
-        <!-- The identity provider and the KDC of the tests of OAuth and Kerberos. -->
+        <!--
+          The identity provider and the KDC of the tests of OAuth and Kerberos. Kafka's compiled fixtures call into
+          them, so they have the versions that Kafka's own build has.
+        -->
         <dependency>
           <groupId>no.nav.security</groupId><artifactId>mock-oauth2-server</artifactId><version>2.2.1</version>
           <exclusions>

@@ -6,7 +6,8 @@
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
+    <!-- It comes first, so that Maven takes its slf4j-api, and not the older one of Kafka. -->
+    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.20</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>${kafka.version}</version></dependency>
-    <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
   </dependencies>
 </project>
