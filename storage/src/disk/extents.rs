@@ -60,6 +60,7 @@ mod tests {
     use crate::disk::{Disk, IoBuffer, OpenMode, ring_block_on};
 
     #[test]
+    #[ignore = "needs ext4 or XFS"]
     fn a_file_can_be_overwritten_unless_it_has_a_hole_unwritten_blocks_a_reader_or_another_name() {
         // Beside the test's program, because the usual temporary folder may be in memory.
         let folder = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();

@@ -14,6 +14,7 @@ fn trim_until_reused(broker: &Broker, pump: &Pump) {
 }
 
 #[test]
+#[ignore = "needs ext4 or XFS"]
 fn deleted_records_in_a_reused_segment_never_return_and_go_when_it_is_idle() {
     let mut broker = Broker::start_with(Options::default().shards(2));
     let bootstrap = broker.bootstrap();

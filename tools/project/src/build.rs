@@ -13,9 +13,6 @@ use anyhow::{Result, ensure};
 use crate::command::{cargo, run};
 use crate::workspace;
 
-/// The arguments of `cargo build` for all tests. With the tests, the simulator gets the same features as they do.
-pub const TESTS_AND_SIMULATOR: [&str; 3] = ["--tests", "--bin=sim", "--examples"];
-
 pub const SERVER: Binary = Binary { name: "chronik-server", variable: "CHRONIK_TEST_SERVER" };
 pub const BENCH: Binary = Binary { name: "chronik-bench", variable: "CHRONIK_TEST_BENCH" };
 pub const COMMAND: Binary = Binary { name: "chronik", variable: "CHRONIK_TEST_COMMAND" };
@@ -57,29 +54,26 @@ impl Binary {
     }
 }
 
-/// A cargo command in the profile of `cargo test`, which all steps of the gate share.
-///
-/// The command compiles the workspace's crates through `.cargo/rustc`, which leaves unit tests unoptimised. Cargo keeps
-/// separate artifacts for each wrapper, so a task that used this profile without this function would build them again.
-pub fn test_cargo(subcommand: &str) -> Command {
-    let mut cargo = debug_cargo(subcommand, "test");
-    cargo.env("RUSTC_WORKSPACE_WRAPPER", workspace::root().join(".cargo/rustc"));
-    cargo
-}
-
-/// A cargo command in the profile `dev` or `test`. They share their dependencies.
-pub fn debug_cargo(subcommand: &str, profile: &str) -> Command {
-    let mut cargo = cargo([subcommand, "--quiet", "--profile", profile]);
+/// A cargo command in the profile `dev`, which `cargo xtask check`, `cargo xtask test` and `cargo test` share.
+pub fn dev_cargo(subcommand: &str) -> Command {
+    let mut cargo = cargo([subcommand]);
     // librdkafka's makefile optimises in every profile, which costs more build time than it saves in the tests. `CFLAGS`
     // would reach the other C libraries too.
     cargo.env("GNUMAKEFLAGS", "--eval=%.o:CFLAGS+=-O0 --eval=%.o:CFLAGS+=-g0");
     cargo
 }
 
-/// Builds a program with the features of the gate, which has usually built it already. Returns its path.
-pub fn as_for_tests(name: &str) -> Result<PathBuf> {
+/// As [`dev_cargo`], but it optimises the crates that the gate spends its time in. The two share their dependencies.
+pub fn gate_cargo(subcommand: &str) -> Command {
+    let mut cargo = dev_cargo(subcommand);
+    cargo.arg("--config").arg(workspace::root().join(".cargo/gate.toml"));
+    cargo
+}
+
+/// Builds a program as the gate does, which has usually built it already. Returns its path.
+pub fn as_for_the_gate(name: &str) -> Result<PathBuf> {
     // An example has the features of the tests, and is the quickest such target.
-    run(test_cargo("build").args(["--bin", name, "--example", "broken-server"]))?;
+    run(gate_cargo("build").args(["--quiet", "--bin", name, "--example", "broken-server"]))?;
     Ok(workspace::debug_binary(name))
 }
 

@@ -17,7 +17,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-pub use debian::{Need, ensure_packages};
+pub use debian::{Need, ensure_packages, require_packages};
 
 use crate::command::exists;
 use crate::workspace;
@@ -28,11 +28,17 @@ const TOOLCHAINS: [(&str, &str); 5] =
 
 /// Installs everything that the gate needs.
 pub fn all() -> Result<()> {
-    let missing = Vec::from_iter(TOOLCHAINS.iter().filter(|(_, program)| !exists(program)).map(|(name, _)| *name));
-    ensure!(missing.is_empty(), "the tests need {}, which you must install yourself", missing.join(", "));
-    ensure_packages(Need::Build)?;
+    linters()?;
     ensure_packages(Need::Clients)?;
-    ensure_packages(Need::FileSystems)?;
+    ensure_packages(Need::FileSystems)
+}
+
+/// Installs what the linters and type checkers of all languages need, among it the clients that our programs import.
+pub fn linters() -> Result<()> {
+    let missing = Vec::from_iter(TOOLCHAINS.iter().filter(|(_, program)| !exists(program)).map(|(name, _)| *name));
+    ensure!(missing.is_empty(), "this needs {}, which you must install yourself", missing.join(", "));
+    ensure_packages(Need::Build)?;
+    ensure_packages(Need::Linters)?;
     kafka::install()?;
     python::environment("clients", "tests/requirements.txt")
 }

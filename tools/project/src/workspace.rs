@@ -24,7 +24,7 @@ pub fn optimised_binary(name: &str) -> PathBuf {
     target().join(crate::build::profile()).join(name)
 }
 
-/// Path of a program that was built in the profile `dev` or `test`.
+/// Path of a program that was built in the profile `dev`.
 pub fn debug_binary(name: &str) -> PathBuf {
     target().join("debug").join(name)
 }

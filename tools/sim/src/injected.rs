@@ -18,13 +18,16 @@ use crate::mix::Aim;
 
 /// Bugs that few seeds find, each with a seed that once did. A search tries that seed first, which only saves time: a
 /// change of the broker may make another seed the lucky one, and `--find-injected` then prints it.
-const LUCKY_SEEDS: [(&str, u64); 7] = [
+const LUCKY_SEEDS: [(&str, u64); 10] = [
     ("check-import-in-handler", 13),
+    ("drop-cut-batch", 4),
     ("hide-lost-directory", 9),
+    ("keep-producer-epoch", 4),
     ("keep-torn-tail", 9),
     ("lead-from-log-end", 12),
     ("remove-markers-early", 9),
     ("replay-what-was-cut", 13),
+    ("trust-restored-directory", 15),
     ("trust-source", 9),
 ];
 

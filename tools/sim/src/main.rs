@@ -59,7 +59,7 @@ struct Cli {
     seeds: Option<Range<u64>>,
     /// Injects each fault, or only that of --inject, into the mix that aims at it. One of the fault's checkers must
     /// fail within this many seeds, and that seed must pass without the fault.
-    #[arg(long, group = "which", value_name = "SEEDS", conflicts_with = "aim", alias = "find-planted")]
+    #[arg(long, group = "which", value_name = "SEEDS", conflicts_with = "aim")]
     find_injected: Option<u64>,
     /// Forces features into the mix.
     #[arg(long, value_name = "FEATURE", value_delimiter = ',')]
@@ -80,7 +80,7 @@ struct Cli {
     #[arg(long)]
     groups: bool,
     /// Injects a deliberate fault, which the run should find.
-    #[arg(long = "inject", alias = "bug", value_name = "NAME", value_parser = injected::named)]
+    #[arg(long = "inject", value_name = "NAME", value_parser = injected::named)]
     bug: Option<&'static Bug>,
     /// Uses the mix that aims at this fault, without injecting it.
     #[arg(long, value_name = "NAME", value_parser = injected::named)]

@@ -1,63 +1,69 @@
-//! `cargo xtask check`: the part of the gate that is worth running after every edit.
+//! `cargo xtask check`: tells quickly whether an edit works.
 //!
-//! Invariants: a test program is left out only if it has passed, and neither it nor a file of its package has changed
-//!   since. So an edit runs the unit tests of its crate and of the crates that use it.
-//! Not here: optimised builds, slow unit tests, injected faults, fuzzing, most black-box tests: see `ci`.
+//! The unit tests of a crate run as soon as they are linked, while cargo builds the crates above it. Real brokers come
+//! next, and the formatting and the house rules last. The first step that fails ends the run.
+//! Invariants: nothing is installed. A test program is left out only if it has passed, and neither it nor a file of its
+//!   package has changed since. So an edit runs the tests of its crate and of the crates that use it.
+//! Not here: slow tests and seeds (`cargo xtask test`), and clippy (`cargo xtask lint`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, ensure};
-use project::build::{TESTS_AND_SIMULATOR, debug_cargo};
-use project::command::{command, run as run_command};
-use project::{install, workspace};
+use project::build::dev_cargo;
+use project::workspace;
 use serde::{Deserialize, Serialize};
 
-use crate::ci::programs::{self, BLACK_BOX, Program};
-use crate::ci::report::{self, Outcome};
-use crate::ci::{Step, Tally};
+use crate::runner::programs::{BLACK_BOX, Program};
+use crate::runner::report::{self, Outcome};
+use crate::runner::selection::{self, BLACK_BOX_OF_CHECK};
+use crate::runner::{Step, Suite, Tally, Time, parallel};
 
-/// Few, because the simulator is not optimised here.
-const SEEDS: &str = "1..5";
-/// A test that has once taken longer than this is left to the gate.
-const SLOW: Duration = Duration::from_secs(1);
-
-/// The black-box tests whose names begin like this. They are quick, and together they touch every part of a broker.
-const BLACK_BOX_TESTS: [&str; 8] = [
-    "clients::kcat::",
-    "cluster::incidents::",
-    "cluster::replication::",
-    "configs::",
-    "transactions::only_committed_records",
-    "undelete::",
-    "wire::records::",
-    "wire::sessions::",
-];
+/// A test that has once taken longer than this is left to `cargo xtask test`. The build runs beside the tests, so the
+/// wall time is a rough measure.
+const SLOW: Time = Time { cpu: Duration::from_millis(300), wall: Duration::from_secs(2) };
+const RECORD_FILE: &str = "check.json";
 
 pub(crate) fn run() -> Result<()> {
-    let (started, mut programs) = (Instant::now(), Vec::new());
-    let step = |name: &str, run: &mut dyn FnMut(&mut Tally) -> Result<()>| Outcome::of(name.to_owned(), run);
-    let mut done = vec![
-        step("fmt", &mut |tally| Step::Fmt.run(&|_| true, tally)),
-        step("tidy", &mut |tally| Step::Tidy.run(&|_| true, tally)),
-        step("clippy", &mut |_| {
-            run_command(debug_cargo("clippy", "dev").args(["--all-targets", "--", "-D", "warnings"]))
-        }),
-        step("build", &mut |_| {
-            install::all()?;
-            Program::build(debug_cargo("build", "dev").args(TESTS_AND_SIMULATOR)).map(|built| programs = built)
-        }),
-    ];
-    if let Some(black_box) = programs.iter().find(|program| program.name == BLACK_BOX) {
-        done.extend([
-            step("test", &mut |tally| run_changed(&programs, tally)),
-            step("sim", &mut |_| run_command(&mut command(workspace::debug_binary("sim"), ["--seeds", SEEDS]))),
-            step("black-box", &mut |tally| run_black_box(black_box, tally)),
-        ]);
+    let (started, mut done, mut black_box) = (Instant::now(), Vec::new(), Vec::new());
+    Suite::Test.prepare()?;
+    for step in [Step::Unit, Step::BlackBox, Step::Fmt, Step::Tidy] {
+        done.push(Outcome::of(step.name(), |tally| match step {
+            Step::Unit => build_and_run_changed(tally).map(|built| black_box = built),
+            Step::BlackBox => run_black_box(&black_box, tally),
+            _ => step.run(Suite::Lint, &|_| true, tally),
+        }));
+        if done.iter().any(Outcome::has_failed) {
+            break;
+        }
     }
-    report::conclude(&done, started.elapsed(), "Their output is above")
+    report::conclude(&done, started.elapsed(), "The output is above")?;
+    println!("Left out: slower tests (`cargo xtask test`), and clippy (`cargo xtask lint --only clippy`).");
+    Ok(())
+}
+
+/// Builds all tests, and runs those that an edit may have affected. Returns the black-box tests, which it does not run.
+fn build_and_run_changed(tally: &mut Tally) -> Result<Vec<Program>> {
+    let (mut record, mut later, mut results) = (Record::load()?, Vec::new(), Vec::new());
+    Program::build_each(dev_cargo("build").arg("--tests"), |program| {
+        if program.is_of_a_crate {
+            results.push(record.run_if_changed(&program, tally));
+        } else {
+            later.push(program);
+        }
+    })?;
+    let (black_box, others): (Vec<_>, Vec<_>) = later.into_iter().partition(|program| program.name == BLACK_BOX);
+    let without_fuzzing = others.iter().filter(|program| !program.name.starts_with("fuzz"));
+    results.extend(without_fuzzing.map(|program| record.run_if_changed(program, tally)));
+    ensure!(tally.failed == 0, "{} tests have failed", tally.failed);
+    results.into_iter().collect::<Result<()>>().map(|()| black_box)
+}
+
+fn run_black_box(programs: &[Program], tally: &mut Tally) -> Result<()> {
+    let is_wanted = |test: &str| selection::has(BLACK_BOX_OF_CHECK, test);
+    parallel::run(programs[0].runnable(Suite::Test, &is_wanted, tally)?, tally)
 }
 
 /// What earlier checks have found out.
@@ -65,45 +71,44 @@ pub(crate) fn run() -> Result<()> {
 struct Record {
     /// The programs that have passed, with the time of their newest file.
     passed: BTreeMap<PathBuf, SystemTime>,
-    /// By program, the tests that have passed but were slow.
-    slow: BTreeMap<String, BTreeSet<String>>,
+    /// By package and program, how long each test took when it last passed.
+    times: BTreeMap<String, BTreeMap<String, Time>>,
+    /// The files of the working tree, with the times of their last changes.
+    #[serde(skip)]
+    files: Vec<(PathBuf, SystemTime)>,
 }
 
-fn run_changed(programs: &[Program], tally: &mut Tally) -> Result<()> {
-    let path = workspace::target().join("check.json");
-    let read = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
-    let (mut record, mut failed, mut left_out): (Record, _, _) = (read.unwrap_or_default(), Vec::new(), 0);
-    let files: Vec<PathBuf> = workspace::files()?.iter().map(|file| workspace::root().join(file)).collect();
-    for program in programs.iter().filter(|program| program.name != BLACK_BOX && !program.name.starts_with("fuzz")) {
-        let inputs = files.iter().filter(|file| file.starts_with(&program.folder)).chain([&program.file]);
-        let changed = inputs.filter_map(|file| modified(file)).max().unwrap_or_else(SystemTime::now);
-        if record.passed.get(&program.file) == Some(&changed) {
-            continue;
-        }
-        let (slow, earlier) = (record.slow.entry(program.name.clone()).or_default(), tally.times.len());
-        left_out += slow.len();
-        match programs::run(std::slice::from_ref(program), &|test| !slow.contains(test), tally) {
-            Ok(()) => _ = record.passed.insert(program.file.clone(), changed),
-            Err(_) => failed.push(program.name.as_str()),
-        }
-        let took_long =
-            tally.times[earlier..].iter().filter(|(time, test)| time.wall > SLOW && !tally.failures.contains(test));
-        slow.extend(took_long.map(|(_, test)| test.clone()));
-        fs::write(&path, serde_json::to_vec(&record)?)?;
+impl Record {
+    fn load() -> Result<Record> {
+        let saved = fs::read(Suite::Test.file(RECORD_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        let files = workspace::files()?.into_iter().map(|file| workspace::root().join(file));
+        let files = files.map(|file| (file.clone(), modified(&file))).collect();
+        Ok(Record { files, ..saved.unwrap_or_default() })
     }
-    println!("{left_out} slow tests are left to the gate");
-    ensure!(failed.is_empty(), "tests of {} have failed", failed.join(", "));
-    Ok(())
+
+    /// Runs the program's tests that are not known to be slow, the quickest first. New tests count as the quickest.
+    fn run_if_changed(&mut self, program: &Program, tally: &mut Tally) -> Result<()> {
+        let of_package = self.files.iter().filter(|(file, _)| file.starts_with(&program.folder));
+        let changed = of_package.map(|(_, time)| *time).fold(modified(&program.file), SystemTime::max);
+        if self.passed.get(&program.file) == Some(&changed) {
+            return Ok(());
+        }
+        let times = self.times.entry(program.folder.join(&program.name).display().to_string()).or_default();
+        let is_quick = |test: &str| times.get(test).is_none_or(|time| time.cpu <= SLOW.cpu && time.wall <= SLOW.wall);
+        let mut tests = program.runnable(Suite::Test, &is_quick, tally)?;
+        tests.sort_by_key(|test| times.get(&test.name).copied());
+        let earlier = tally.times.len();
+        let result = parallel::run(tests, tally);
+        let passed = tally.times[earlier..].iter().filter(|(_, test)| !tally.failures.contains(test));
+        times.extend(passed.map(|(time, test)| (test.clone(), *time)));
+        if result.is_ok() {
+            self.passed.insert(program.file.clone(), changed);
+        }
+        fs::write(Suite::Test.file(RECORD_FILE), serde_json::to_vec(self)?)?;
+        result
+    }
 }
 
-fn modified(file: &Path) -> Option<SystemTime> {
-    fs::metadata(file).and_then(|it| it.modified()).ok()
-}
-
-fn run_black_box(program: &Program, tally: &mut Tally) -> Result<()> {
-    let tests = program.tests(&[])?;
-    let unknown = BLACK_BOX_TESTS.iter().find(|start| !tests.iter().any(|test| test.starts_with(*start)));
-    ensure!(unknown.is_none(), "no test's name begins with {unknown:?}");
-    let is_wanted = |test: &str| BLACK_BOX_TESTS.iter().any(|start| test.starts_with(start));
-    programs::run(std::slice::from_ref(program), &is_wanted, tally)
+fn modified(file: &Path) -> SystemTime {
+    fs::metadata(file).and_then(|it| it.modified()).unwrap_or_else(|_| SystemTime::now())
 }

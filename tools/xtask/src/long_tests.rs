@@ -11,8 +11,8 @@ use project::build::{self, SERVER};
 use project::command::watched;
 use project::install::{self, conda, seaweedfs};
 
-use crate::ci::Tally;
-use crate::ci::programs::Program;
+use crate::runner::Tally;
+use crate::runner::programs::Program;
 
 #[derive(Subcommand)]
 pub(crate) enum LongTest {
@@ -25,7 +25,7 @@ pub(crate) enum LongTest {
     /// Kills, freezes and restarts the brokers of a loaded cluster, and compares all replicas.
     Campaign {
         /// Number of rounds, with fourteen faults each.
-        #[arg(long, alias = "hands", default_value_t = 10)]
+        #[arg(long, default_value_t = 10)]
         rounds: u32,
     },
     /// Kills share consumers and brokers, and moves partitions: every record is delivered, and none after its confirmation.
@@ -35,7 +35,6 @@ pub(crate) enum LongTest {
         rounds: u32,
     },
     /// Cuts the network between loaded brokers, loses packets, and makes disks fail: measures how long clients wait.
-    #[command(alias = "cuts")]
     Outages {
         /// Number of rounds, with 4 outages of 20 s each.
         #[arg(long, default_value_t = 20)]

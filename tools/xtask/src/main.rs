@@ -1,18 +1,18 @@
-//! Chronik's development tasks. `cargo xtask ci` is the whole gate; the other commands are parts of it, or take too
+//! Chronik's development tasks. `cargo xtask gate` runs every check; the other commands are parts of it, or take too
 //! long for it.
 //!
 //! Owns: the command line. Each command has a module, or is forwarded to tools/measure or tools/clients.
 //! Not here: anything that the broker needs. The product depends on nothing in this package.
 //! Why this package must build in seconds and without C libraries: it installs the prerequisites of everything else.
 
-#![expect(unsafe_code, reason = "calls libc for resource usage, limits and mounts")]
+#![expect(unsafe_code, reason = "calls libc for resource usage and mounts")]
 
 mod check;
-mod ci;
 mod kernels;
 mod long_tests;
 mod package;
 mod powercut;
+mod runner;
 mod schemas;
 mod search;
 mod tidy;
@@ -27,6 +27,7 @@ use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use project::build;
 use project::install;
+use runner::Suite;
 
 /// Chronik's development tasks.
 #[derive(Parser)]
@@ -38,16 +39,21 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Runs what is worth running after every edit: lints, the unit tests that it affects, a few seeds and real brokers.
+    /// Runs what is worth running after every edit, the quickest tests first. Installs nothing.
     Check,
-    /// Runs the whole gate: formatting, lints, house rules, tests, docs, real clients, simulation seeds, fuzzing.
-    Ci(ci::Options),
-    /// One step of the gate, in the process that the gate starts for it.
+    /// Runs the unit tests, seeds of the simulator, and real brokers with a real client. Needs only Rust and C's build tools.
+    Test(runner::Options),
+    /// Runs the formatter, the house rules, and the linters and type checkers of every language.
+    Lint(runner::Options),
+    /// Runs everything: also the other clients, mounts and namespaces, the injected faults, fuzzing and the upgrade.
+    Gate(runner::Options),
+    /// One step of a suite, in the process that the suite starts for it.
     #[command(hide = true)]
     Step {
-        step: ci::Step,
+        suite: Suite,
+        step: runner::Step,
         #[command(flatten)]
-        mode: ci::Mode,
+        mode: runner::Mode,
     },
     /// Checks the house rules that no compiler checks: pure crates, file headers, allow-lists.
     Tidy,
@@ -106,8 +112,10 @@ struct Forwarded {
 fn main() -> std::process::ExitCode {
     let outcome = match Arguments::parse().task {
         Task::Check => check::run(),
-        Task::Ci(options) => ci::run(&options),
-        Task::Step { step, mode } => ci::run_step(step, mode),
+        Task::Test(options) => runner::run(Suite::Test, &options),
+        Task::Lint(options) => runner::run(Suite::Lint, &options),
+        Task::Gate(options) => runner::run(Suite::Gate, &options),
+        Task::Step { suite, step, mode } => runner::run_step(suite, step, mode),
         Task::Tidy => tidy::run(),
         Task::Schemas => schemas::run(),
         Task::Tools => install::all(),
@@ -139,7 +147,7 @@ fn measure() -> Result<()> {
 }
 
 fn clients(skipped: usize) -> Result<()> {
-    forward(&build::as_for_tests("clients")?, skipped)
+    forward(&build::as_for_the_gate("clients")?, skipped)
 }
 
 /// Replaces this process with a tool, which gets all but the first `skipped` words of the command line.

@@ -26,7 +26,7 @@ use project::command::{command, quietly, run as run_command};
 use project::install::{Need, ensure_packages};
 use project::workspace;
 
-use crate::ci::programs::Program;
+use crate::runner::programs::Program;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
@@ -175,7 +175,7 @@ fn build_server(broken: bool) -> Result<PathBuf> {
         return build::optimised("chronik-server");
     }
     // An optimised build has no injected faults.
-    run_command(build::test_cargo("build").args(["--example", "broken-server"]))?;
+    run_command(build::gate_cargo("build").args(["--example", "broken-server"]))?;
     Ok(workspace::debug_binary("examples/broken-server"))
 }
 

@@ -12,10 +12,7 @@ use clap::Args;
 use project::command::{cargo, command, run};
 use project::{build, workspace};
 
-use crate::ci::programs::Program;
-
-/// Simulation seeds that the gate runs, each with its own mix.
-const GATE_SEEDS: &str = "1..201";
+use crate::runner::programs::Program;
 
 /// The simulator must find each injected fault within this many seeds of the mix that aims at it.
 const GATE_SEEDS_TO_FIND: &str = "200";
@@ -42,16 +39,18 @@ pub(crate) struct FuzzOptions {
 pub(crate) fn sim(options: &SimOptions) -> Result<()> {
     match options.long {
         true => run(cargo(["run", "--quiet", "--profile=search", "--bin=sim", "--"]).args(&options.arguments)),
-        false => run(&mut command(build::as_for_tests("sim")?, &options.arguments)),
+        false => run(&mut command(build::as_for_the_gate("sim")?, &options.arguments)),
     }
 }
 
-/// Runs the seeds that every change must pass, and checks that the simulator finds every injected fault.
-pub(crate) fn sim_in_the_gate() -> Result<()> {
-    for arguments in [["--seeds", GATE_SEEDS], ["--find-injected", GATE_SEEDS_TO_FIND]] {
-        run(&mut command(workspace::debug_binary("sim"), arguments))?;
-    }
-    Ok(())
+/// Runs seeds, each with its own mix, in the simulator that was built last.
+pub(crate) fn run_seeds(seeds: &str) -> Result<()> {
+    run(&mut command(workspace::debug_binary("sim"), ["--seeds", seeds]))
+}
+
+/// Checks that the simulator that was built last finds every injected fault.
+pub(crate) fn find_injected() -> Result<()> {
+    run(&mut command(workspace::debug_binary("sim"), ["--find-injected", GATE_SEEDS_TO_FIND]))
 }
 
 /// Runs every fuzz target for its share of the time.

@@ -5,15 +5,21 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
-use project::command::{cargo, command, run as run_command};
-use project::workspace;
+use project::command::{capture, cargo, command, quietly, run as run_command, watched};
+use project::{install, workspace};
 
 use crate::long_tests::Tests;
+use crate::runner::Tally;
+use crate::runner::programs::Program;
 
-const PREVIOUS_RELEASE: &str = "06ce6cb8";
+const PREVIOUS_RELEASE: &str = "7e6473ab";
+/// How the names of the upgrade's black-box tests begin.
+pub(crate) const TESTS: &str = "upgrade::";
+const EARLIER_SERVER: &str = "CHRONIK_UPGRADE_FROM";
 
 /// Arguments of `cargo xtask upgrade`.
 #[derive(Args)]
@@ -35,26 +41,64 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let old = match &options.from_server {
         Some(server) => server.canonicalize().with_context(|| server.display().to_string())?,
-        None => build(&options.from)?,
+        None => build_optimised(&options.from)?,
     };
-    let mut tests =
-        Tests::of(&["upgrade::"]).env("CHRONIK_UPGRADE_FROM", old).set("CHRONIK_UPGRADE_SECONDS", options.seconds);
+    let mut tests = Tests::of(&[TESTS]).env(EARLIER_SERVER, old).set("CHRONIK_UPGRADE_SECONDS", options.seconds);
     if options.without_groups {
         tests = tests.set("CHRONIK_UPGRADE_WITHOUT_GROUPS", 1);
     }
     tests.with_clients().run()
 }
 
-/// Builds the server of an earlier commit, in a git worktree that is kept for the next run.
-fn build(commit: &str) -> Result<PathBuf> {
-    let tree = workspace::target().join("released").join(commit);
-    if !tree.exists() {
-        fs::create_dir_all(tree.parent().expect("it lies in the build folder"))?;
-        let path = tree.display().to_string();
-        run_command(&mut command("git", ["worktree", "add", "--quiet", "--detach", &path, commit]))?;
-    }
-    let target = tree.join("target");
-    let mut build = cargo(["build", "--quiet", "--release", "--bin", "chronik-server"]);
-    run_command(build.current_dir(&tree).env("CARGO_TARGET_DIR", &target))?;
-    Ok(target.join("release").join("chronik-server"))
+/// Builds the server of an earlier commit as its users have built it.
+fn build_optimised(commit: &str) -> Result<PathBuf> {
+    let tree = unpack(commit)?;
+    run_command(build_server(commit).arg("--release").current_dir(&tree))?;
+    Ok(tree.join("target/release/chronik-server"))
+}
+
+/// Builds the previous release without optimisation, and with those of our compiled dependencies that it has too.
+pub(crate) fn build_for_the_gate() -> Result<()> {
+    let tree = unpack(PREVIOUS_RELEASE)?;
+    let mut build = build_server(PREVIOUS_RELEASE);
+    // In the tree, cargo would add its flags to ours, and share nothing.
+    build.arg("--manifest-path").arg(tree.join("Cargo.toml"));
+    build.env("CARGO_BUILD_BUILD_DIR", workspace::target()).env("CARGO_INCREMENTAL", "0");
+    // Cargo keeps separate files for each wrapper. Without one, the crates of the release would overwrite ours.
+    run_command(build.env("RUSTC_WORKSPACE_WRAPPER", tree.join(".cargo/rustc")))
+}
+
+/// Upgrades from the server that [`build_for_the_gate`] has built, with each phase as short as its checks allow.
+pub(crate) fn run_in_the_gate(black_box: &Program, tally: &mut Tally) -> Result<()> {
+    let old = tree(PREVIOUS_RELEASE).join("target/debug/chronik-server");
+    ensure!(old.exists(), "the previous release was not built");
+    let (succeeded, lines) = watched(black_box.command().args([TESTS, "--ignored"]).env(EARLIER_SERVER, old))?;
+    tally.add(Tally::read(&lines)?);
+    ensure!(succeeded && tally.passed > 0, "the upgrade has not passed");
+    Ok(())
+}
+
+fn build_server(commit: &str) -> Command {
+    let mut build = cargo(["build", "--quiet", "--locked", "--bin=chronik-server"]);
+    build.env("CARGO_TARGET_DIR", tree(commit).join("target")).env("BUILD_COMMIT", commit);
+    build
+}
+
+/// Copies the files of a commit into a folder that is kept for the next run, and returns that folder.
+fn unpack(commit: &str) -> Result<PathBuf> {
+    let id = capture(&mut command("git", ["rev-parse", "--verify", &format!("{commit}^{{commit}}")]));
+    let id =
+        id.with_context(|| format!("this clone lacks {commit}; `git fetch --unshallow` gets the whole history"))?;
+    let (tree, archive) = (tree(commit), tree(commit).join("files.tar"));
+    install::once(&tree, &id, || {
+        quietly(command("git", ["archive", commit, "--output"]).arg(&archive))?;
+        // With the commit's own times, cargo could take the files for older than those of its last build.
+        quietly(command("tar", ["--extract", "--touch", "--file"]).arg(&archive).current_dir(&tree))?;
+        Ok(fs::remove_file(&archive)?)
+    })?;
+    Ok(tree)
+}
+
+fn tree(commit: &str) -> PathBuf {
+    workspace::target().join("released").join(commit)
 }

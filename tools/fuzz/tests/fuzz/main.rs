@@ -3,7 +3,7 @@
 //!
 //! Owns: a mutating fuzzer that runs on stable Rust, and its targets, which are the tests named `fuzz_*`.
 //! Invariants: an input is reproduced by its seed, which a failure prints. `CHRONIK_FUZZ_MS` sets how long a target
-//! runs: a moment by default, a minute for all targets in `cargo xtask ci`, and N seconds in total with
+//! runs: a moment by default, a minute for all targets in `cargo xtask gate`, and N seconds in total with
 //! `cargo xtask fuzz --seconds N`.
 //! Not here: whole requests over sockets (tests/black_box/wire); batches and files (storage/tests).
 //! Why not coverage-guided: that needs a nightly compiler. The inputs get their structure from slightly mutated valid

@@ -5,7 +5,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use project::build::{self, BENCH, COMMAND, SERVER, test_cargo};
+use project::build::{self, BENCH, COMMAND, SERVER, gate_cargo};
 use project::command::{command, last_json, watched};
 use project::install::{self, conda};
 
@@ -49,7 +49,8 @@ pub(crate) fn tiering_with_mock(rig: &mut Rig) -> Result<Turns> {
 
 pub(crate) fn take_over(rig: &mut Rig) -> Result<Turns> {
     let records = rig.scaled(1_000_000).to_string();
-    let mut tool = command(build::as_for_tests("clients")?, ["take-over", "--only", "figures", "--records", &records]);
+    let mut tool =
+        command(build::as_for_the_gate("clients")?, ["take-over", "--only", "figures", "--records", &records]);
     run(rig, tool.env(COMMAND.variable, COMMAND.path()))
 }
 
@@ -60,14 +61,14 @@ fn tiering(rig: &Rig) -> Command {
 }
 
 fn test(filter: &str) -> Command {
-    let mut cargo = test_cargo("test");
+    let mut cargo = gate_cargo("test");
     cargo.args(["--test=black_box", "--", filter, "--include-ignored", "--nocapture"]);
     cargo
 }
 
 fn run(rig: &Rig, test: &mut Command) -> Result<Turns> {
     // The tests expect the program `chronik` in their own build folder, so it is built there first.
-    build::as_for_tests("chronik")?;
+    build::as_for_the_gate("chronik")?;
     test.envs([SERVER, BENCH].map(|program| (program.variable, program.path())));
     Ok(rig.rounds_with_own_brokers(|| {
         let (has_passed, lines) = watched(test)?;

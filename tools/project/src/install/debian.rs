@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
 use crate::command::{capture, command, exists, quietly};
 
@@ -14,6 +14,8 @@ use crate::command::{capture, command, exists, quietly};
 pub enum Need {
     /// To compile the workspace (librdkafka's C sources come inside a crate).
     Build,
+    /// To lint the source code that is not Rust.
+    Linters,
     /// To run the third-party clients and the fault tests.
     Clients,
     /// To build the clients' own test suites.
@@ -48,7 +50,10 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Build, "zlib1g-dev", Probe::File("/usr/include/zlib.h")),
     (Need::Build, "libssl-dev", Probe::File("/usr/include/openssl/ssl.h")),
     (Need::Build, "pkg-config", Probe::Program("pkg-config")),
+    (Need::Linters, "shellcheck", Probe::Program("shellcheck")),
+    (Need::Linters, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
     (Need::Clients, "openssl", Probe::Program("openssl")),
+    (Need::Clients, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
     (Need::Clients, "fio", Probe::Program("fio")),
     (Need::Clients, "curl", Probe::Program("curl")),
     (Need::Clients, "jq", Probe::Program("jq")),
@@ -63,11 +68,9 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Clients, "iproute2", Probe::File("/sbin/ip")),
     (Need::Clients, "nftables", Probe::File("/usr/sbin/nft")),
     (Need::Clients, "dnsmasq-base", Probe::File("/usr/sbin/dnsmasq")),
-    (Need::Clients, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
     (Need::Clients, "chromium", Probe::Program("chromium")),
     (Need::Clients, "chromium-driver", Probe::Program("chromedriver")),
     (Need::Clients, "prometheus", Probe::Program("prometheus")),
-    (Need::Clients, "shellcheck", Probe::Program("shellcheck")),
     (Need::Clients, "fonts-dejavu-core", Probe::Package("fonts-dejavu-core")),
     (Need::Clients, "systemd", Probe::Program("systemd-analyze")),
     (Need::Packages, "debootstrap", Probe::File("/usr/sbin/debootstrap")),
@@ -94,33 +97,44 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::FileSystems, "xfsprogs", Probe::File("/sbin/mkfs.xfs")),
 ];
 
-/// Installs the missing packages. If that is not possible, the error gives the command to run by hand.
-pub fn ensure_packages(need: Need) -> Result<()> {
-    let missing: Vec<&str> = PACKAGES
-        .iter()
-        .filter(|(for_what, _, probe)| *for_what == need && !is_there(*probe))
-        .map(|row| row.1)
-        .collect();
-    install(&missing)
+/// Fails if a package is missing, with the command that installs it. Installs nothing.
+pub fn require_packages(need: Need) -> Result<()> {
+    let missing = missing(need);
+    ensure!(
+        missing.is_empty(),
+        "these Debian packages are missing: {}. As root: {}",
+        missing.join(" "),
+        by_hand(&missing)
+    );
+    Ok(())
 }
 
-fn install(missing: &[&str]) -> Result<()> {
+/// Installs the missing packages. If that is not possible, the error gives the command to run by hand.
+pub fn ensure_packages(need: Need) -> Result<()> {
+    let missing = missing(need);
     if missing.is_empty() {
         return Ok(());
     }
-    let by_hand = format!("apt-get install -y --no-install-recommends {}", missing.join(" "));
-    let Some(prefix) = exists("apt-get").then(may_install).flatten() else {
-        bail!("missing: {}. As root: {by_hand}", missing.join(" "));
-    };
+    let Some(prefix) = exists("apt-get").then(may_install).flatten() else { return require_packages(need) };
     println!("installing {}", missing.join(" "));
     let apt = |arguments: &[&str]| {
         let words: Vec<&str> = prefix.iter().chain(&["apt-get"]).chain(arguments).copied().collect();
         let mut apt = command(words[0], &words[1..]);
         quietly(apt.env("DEBIAN_FRONTEND", "noninteractive"))
     };
-    let arguments = [&["install", "-y", "-q", "--no-install-recommends"][..], missing].concat();
+    let arguments = [&["install", "-y", "-q", "--no-install-recommends"][..], &missing].concat();
     // If this fails, the package lists may be missing or old, as on a fresh machine.
-    apt(&arguments).or_else(|_| apt(&["update", "-q"]).and_then(|()| apt(&arguments))).with_context(|| by_hand.clone())
+    let installed = apt(&arguments).or_else(|_| apt(&["update", "-q"]).and_then(|()| apt(&arguments)));
+    installed.with_context(|| by_hand(&missing))
+}
+
+fn missing(need: Need) -> Vec<&'static str> {
+    let absent = PACKAGES.iter().filter(|(for_what, _, probe)| *for_what == need && !is_there(*probe));
+    absent.map(|(_, package, _)| *package).collect()
+}
+
+fn by_hand(packages: &[&str]) -> String {
+    format!("apt-get install -y --no-install-recommends {}", packages.join(" "))
 }
 
 /// Returns the command prefix that `apt-get` needs: `sudo`, or an empty prefix for root. Returns `None` if this user

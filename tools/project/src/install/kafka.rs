@@ -124,7 +124,6 @@ pub fn compile_loads() -> Result<PathBuf> {
 
 /// Compiles Java files against Kafka's jars, into the folder `classes`. A warning of the compiler's lints is an error.
 pub fn compile(sources: impl IntoIterator<Item: AsRef<OsStr>>, classes: &Path) -> Result<()> {
-    super::ensure_packages(super::Need::Clients)?;
     install()?;
     // Two lints are off because they are about the manifests and annotations of the jars.
     let mut compiler = command("javac", ["--release=25", "-proc:none", "-Xlint:all,-path,-classfile", "-Werror", "-d"]);

@@ -6,7 +6,7 @@
 
 use super::Finding;
 use super::source::Source;
-use crate::ci::Need;
+use crate::runner::Need;
 
 const RETURNS: &str = "a test that returns early counts as passed: let it fail, or give it #[ignore = \"reason\"]";
 const NO_REASON: &str =
@@ -75,6 +75,6 @@ mod tests {
         assert_eq!(with("ignore = \"is flaky\""), 1);
         assert_eq!(with("ignore = \"needs luck\""), 1);
         assert_eq!(with("ignore = \"needs mounts, FUSE\""), 0);
-        assert_eq!(with("ignore = \"takes minutes: cargo xtask cuts\""), 0);
+        assert_eq!(with("ignore = \"takes minutes: cargo xtask outages\""), 0);
     }
 }

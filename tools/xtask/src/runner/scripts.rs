@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use project::build::QUICK_GO;
 use project::command::{capture, command, quietly, run};
-use project::install::{Need, ensure_packages, kafka, once};
+use project::install::{self, kafka, once};
 use project::workspace;
 
 use crate::package::ansible;
@@ -68,7 +68,7 @@ impl Language {
 }
 
 pub(super) fn check() -> Result<()> {
-    ensure_packages(Need::Clients)?;
+    install::linters()?;
     let sources = find_sources()?;
     let results = Language::ALL.map(|language| {
         let in_language = sources.iter().filter(|(its_language, _)| *its_language == language);

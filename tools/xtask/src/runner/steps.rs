@@ -1,20 +1,20 @@
-//! What each step of the gate does, and which steps it needs.
+//! What each step of a suite does.
 
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
-use project::build::{self, test_cargo};
+use project::build::dev_cargo;
 use project::command::{cargo, command, run, watched, watched_for};
 use project::{install, workspace};
 
-use super::programs::{self, BLACK_BOX, BLACK_BOX_TARGETS, Program};
+use super::programs::{BLACK_BOX, BLACK_BOX_TARGETS, Program};
 use super::tally::{Skip, Tally};
-use super::{needs, scripts, workflows};
-use crate::{search, tidy};
+use super::{Suite, needs, parallel, scripts, workflows};
+use crate::{search, tidy, upgrade};
 
-/// One step of the gate.
+/// One step of a suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Step {
     /// Check the formatting with rustfmt.
@@ -31,6 +31,8 @@ pub(crate) enum Step {
     Build,
     /// Build all other tests, and the simulator.
     BuildTests,
+    /// Build the broker of the previous release.
+    BuildRelease,
     /// Check that clippy finds nothing.
     Clippy,
     /// Check that the docs build without a warning, and run their examples.
@@ -40,11 +42,15 @@ pub(crate) enum Step {
     /// Run those of librdkafka's own tests that take seconds.
     Librdkafka,
     /// Run all other tests.
-    Test,
-    /// Run simulation seeds.
+    Unit,
+    /// Run seeds of the simulator.
     Sim,
+    /// Check that the simulator finds every injected fault.
+    Injected,
     /// Fuzz for a minute.
     Fuzz,
+    /// Upgrade a loaded cluster from the previous release.
+    Upgrade,
 }
 
 impl Step {
@@ -52,64 +58,77 @@ impl Step {
         self.to_possible_value().expect("no step is hidden").get_name().to_owned()
     }
 
-    /// The steps that must have ended before this one begins.
+    /// The steps that must have ended before this one begins, if the suite has them.
     pub(super) fn needs(self) -> &'static [Step] {
         match self {
-            Step::Scripts => &[Step::Tools],
+            Step::BuildTests => &[Step::Build],
             Step::BlackBox | Step::Librdkafka => &[Step::Tools, Step::Build],
-            Step::Test => &[Step::Tools, Step::BuildTests],
-            Step::Sim | Step::Fuzz => &[Step::BuildTests],
+            Step::Unit => &[Step::Tools, Step::BuildTests],
+            Step::Sim | Step::Injected | Step::Fuzz => &[Step::BuildTests],
+            Step::Upgrade => &[Step::Tools, Step::Build, Step::BuildRelease],
             _ => &[],
         }
     }
 
-    /// Such a step has no time limit, and must not slow down the tests that have one.
-    pub(super) fn gets_only_idle_time(self) -> bool {
-        matches!(self, Step::BuildTests | Step::Clippy | Step::Doc | Step::Sim)
+    pub(super) fn is_build(self) -> bool {
+        matches!(self, Step::Build | Step::BuildTests)
     }
 
-    pub(crate) fn run(self, is_wanted: &dyn Fn(&str) -> bool, tally: &mut Tally) -> Result<()> {
+    pub(crate) fn run(self, suite: Suite, is_wanted: &dyn Fn(&str) -> bool, tally: &mut Tally) -> Result<()> {
+        let built = |step| Program::built_by(suite, step);
         match self {
             Step::Fmt => run(&mut cargo(["fmt", "--all", "--check"])),
             Step::Tidy => tidy::run(),
             Step::Tools => install::all(),
             Step::Deny => run_deny(tally),
             Step::Scripts => scripts::check().and(workflows::check(tally)),
-            Step::Build => Program::build_for(self, test_cargo("build").args(BLACK_BOX_TARGETS).arg("--bin=clients")),
-            Step::BuildTests => Program::build_for(self, test_cargo("build").args(build::TESTS_AND_SIMULATOR)),
-            Step::Clippy => run(test_cargo("clippy").args(["--all-targets", "--", "-D", "warnings"])),
-            Step::Doc => build_docs().and(run_doc_tests(tally)),
+            Step::Build => Program::build_for(suite, self, suite.build().args(BLACK_BOX_TARGETS)),
+            Step::BuildTests => Program::build_for(suite, self, suite.build().args(["--tests", "--bin=sim"])),
+            Step::BuildRelease => upgrade::build_for_the_gate(),
+            Step::Clippy => run(dev_cargo("clippy").args(["--quiet", "--all-targets", "--", "-D", "warnings"])),
+            Step::Doc => build_docs().and(run_doc_tests(suite, tally)),
             Step::BlackBox => {
-                programs::run(&Program::built_by(Step::Build)?, is_wanted, tally)?;
-                ensure!(tally.passed > 0, "no black-box test ran");
-                Ok(())
+                let is_wanted = |test: &str| is_wanted(test) && !test.starts_with(upgrade::TESTS);
+                run_tests(suite, &built(Step::Build)?, &is_wanted, tally)
             }
-            Step::Librdkafka => run_librdkafka(tally),
-            Step::Test => {
-                let mut all = Program::built_by(Step::BuildTests)?;
-                all.retain(|program| program.name != BLACK_BOX);
-                programs::run(&all, is_wanted, tally)
+            // The programs of an earlier build must not pass for those of a build that has failed.
+            Step::Librdkafka => built(Step::Build).and_then(|_| run_librdkafka(tally)),
+            Step::Unit => {
+                let mut programs = built(Step::BuildTests)?;
+                programs.retain(|program| program.name != BLACK_BOX);
+                run_tests(suite, &programs, is_wanted, tally)
             }
-            Step::Sim => Program::built_by(Step::BuildTests).and_then(|_| search::sim_in_the_gate()),
-            Step::Fuzz => search::fuzz_for(Duration::from_secs(60), &Program::built_by(Step::BuildTests)?),
+            Step::Sim => built(Step::BuildTests).and_then(|_| search::run_seeds(suite.seeds())),
+            Step::Injected => built(Step::BuildTests).and_then(|_| search::find_injected()),
+            Step::Fuzz => search::fuzz_for(Duration::from_secs(60), &built(Step::BuildTests)?),
+            Step::Upgrade => upgrade::run_in_the_gate(&built(Step::Build)?[0], tally),
         }
     }
+}
+
+fn run_tests(suite: Suite, programs: &[Program], is_wanted: &dyn Fn(&str) -> bool, tally: &mut Tally) -> Result<()> {
+    let mut tests = Vec::new();
+    for program in programs {
+        tests.extend(program.runnable(suite, is_wanted, tally)?);
+    }
+    ensure!(!tests.is_empty() || !tally.skips.is_empty(), "no test was found");
+    parallel::run(tests, tally)
 }
 
 /// The docs need every library checked. With the features of an example and with the variables that `cargo clippy` sets,
 /// cargo finds that clippy has done so.
 fn build_docs() -> Result<()> {
-    let mut doc = test_cargo("doc");
+    let mut doc = dev_cargo("doc");
     let clippy = Path::new(doc.get_program()).with_file_name("clippy-driver");
     doc.env("RUSTC_WORKSPACE_WRAPPER", clippy).env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
-    doc.args(["--lib", "--bins", "--examples", "--no-deps", "--document-private-items"]);
+    doc.args(["--quiet", "--lib", "--bins", "--examples", "--no-deps", "--document-private-items"]);
     doc.env("RUSTDOC", workspace::root().join(".cargo/rustdoc"));
     run(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
-fn run_doc_tests(tally: &mut Tally) -> Result<()> {
-    let mut tests = test_cargo("test");
-    tests.args(["--doc", "--no-fail-fast", "--", "--format=pretty"]);
+fn run_doc_tests(suite: Suite, tally: &mut Tally) -> Result<()> {
+    let mut tests = suite.cargo("test");
+    tests.args(["--quiet", "--doc", "--no-fail-fast", "--", "--format=pretty"]);
     let (succeeded, lines) = watched_for(&mut tests, |line| !line.is_empty() && !line.contains(" ... ok"))?;
     tally.add(Tally::read(&lines)?);
     ensure!(succeeded, "examples in the docs have failed");
@@ -118,13 +137,13 @@ fn run_doc_tests(tally: &mut Tally) -> Result<()> {
 
 fn run_deny(tally: &mut Tally) -> Result<()> {
     const PROGRAM: &str = "cargo-deny";
-    // It is never compiled, because that takes minutes.
+    // It is never compiled, because that takes minutes. So its release is the latest one that conda-forge has.
     if !install::conda::can_provide(PROGRAM) {
         tally.skips.push(Skip::for_lack_of(&format!("{PROGRAM} or micromamba"), "cargo deny"));
         return Ok(());
     }
     let mut deny = cargo(["deny", "--workspace", "--locked", "check", "licenses", "bans", "sources"]);
-    run(deny.env("PATH", install::conda::path_with(PROGRAM, "cargo-deny=0.19")?))
+    run(deny.env("PATH", install::conda::path_with(PROGRAM, PROGRAM)?))
 }
 
 fn run_librdkafka(tally: &mut Tally) -> Result<()> {
@@ -135,8 +154,6 @@ fn run_librdkafka(tally: &mut Tally) -> Result<()> {
         tally.skips.push(skip);
         return Ok(());
     }
-    // The programs of an earlier build must not pass for those of a build that has failed.
-    Program::built_by(Step::Build)?;
     let mut tests = command(workspace::debug_binary("clients"), ["--quick"]);
     tests.env("CHRONIK_TEST_SERVER", workspace::debug_binary("chronik-server"));
     let (succeeded, lines) = watched(&mut tests)?;

@@ -1,21 +1,19 @@
 //! The outcomes of steps: the summary at the end of a run, and the failures that are kept for the next one.
-//!
-//! Invariants: the last line of a run with black-box tests counts them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use project::workspace;
 use serde::{Deserialize, Serialize};
 
+use super::Suite;
 use super::tally::{Skip, Tally};
 use super::timed::{self, Time};
 
-const SLOWEST_SHOWN: usize = 15;
+const SLOWEST_SHOWN: usize = 5;
+const FAILURES_FILE: &str = "failures.json";
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Outcome {
@@ -35,21 +33,45 @@ impl Outcome {
         println!("== {step}: {} {time}", if error.is_none() { "ok" } else { "FAILED" });
         Outcome { step, time, tally, error }
     }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.error.is_some()
+    }
+}
+
+/// Writes a line for every test into a file: its times, or why it was left out. Prints the slowest tests, those that the
+/// machine cannot run, and how many are left to other commands.
+pub(super) fn list_tests(suite: Suite, done: &[Outcome]) -> Result<()> {
+    let mut times = Vec::from_iter(done.iter().flat_map(|outcome| &outcome.tally.times));
+    let skips = Vec::from_iter(done.iter().flat_map(|outcome| &outcome.tally.skips));
+    if times.is_empty() && skips.is_empty() {
+        return Ok(());
+    }
+    times.sort_by_key(|(time, _)| Reverse(time.wall));
+    let ran = Vec::from_iter(times.iter().map(|(time, test)| format!("{time} {test}\n")));
+    let line = |Skip { test, reason, .. }: &Skip| format!("left out {test}: {reason}\n");
+    let file = suite.file("tests.txt");
+    fs::write(&file, ran.concat() + &String::from_iter(skips.iter().copied().map(line)))?;
+
+    println!();
+    ran.iter().take(SLOWEST_SHOWN).for_each(|line| print!("slowest       {line}"));
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for skip in skips {
+        if skip.missing.is_empty() {
+            *counts.entry(&skip.reason).or_default() += 1;
+        } else {
+            print!("{}", line(skip));
+        }
+    }
+    counts.iter().for_each(|(reason, count)| println!("left out {count:>4}: {reason}"));
+    suite.leaves_to_the_gate().into_iter().for_each(|what| println!("`cargo xtask gate` also runs {what}."));
+    println!("{} names every test, with its time or the reason why it was left out.", file.display());
+    Ok(())
 }
 
 /// Prints the summary. The error names the steps that have failed, and gives the `advice`.
 pub(crate) fn conclude(done: &[Outcome], wall: Duration, advice: &str) -> Result<()> {
-    let mut times: Vec<_> = done.iter().flat_map(|outcome| &outcome.tally.times).collect();
-    let mut show_top = |label: &str, by: fn(&Time) -> Duration| {
-        times.sort_by_key(|(time, _)| Reverse(by(time)));
-        times.iter().take(SLOWEST_SHOWN).for_each(|(time, test)| println!("{label:<11} {time} {test}"));
-    };
     println!();
-    show_top("slow", |time| time.wall);
-    show_top("busy", |time| time.cpu);
-    for Skip { test, reason, .. } in done.iter().flat_map(|outcome| &outcome.tally.skips) {
-        println!("skipped {test}: {reason}");
-    }
     for Outcome { step, tally, error, .. } in done {
         error.iter().for_each(|error| println!("FAILED {step}: {error}"));
         tally.failures.iter().for_each(|test| println!("FAILED {step}: {test}"));
@@ -57,11 +79,10 @@ pub(crate) fn conclude(done: &[Outcome], wall: Duration, advice: &str) -> Result
     }
     for Outcome { step, time, tally, error } in done {
         let tests = if *tally == Tally::default() { String::new() } else { format!("   {tally}") };
-        println!("{step:<11} {time} {}{tests}", if error.is_none() { "ok    " } else { "FAILED" });
+        println!("{step:<13} {time} {}{tests}", if error.is_none() { "ok    " } else { "FAILED" });
     }
-    println!("{:<11} {}", "all", Time { wall, cpu: done.iter().map(|outcome| outcome.time.cpu).sum() });
-    done.iter().filter(|outcome| outcome.step == "black-box").for_each(|outcome| println!("{}", outcome.tally));
-    let failed: Vec<&str> = done.iter().filter(|it| it.error.is_some()).map(|it| it.step.as_str()).collect();
+    println!("{:<13} {}", "all", Time { wall, cpu: done.iter().map(|outcome| outcome.time.cpu).sum() });
+    let failed: Vec<&str> = done.iter().filter(|it| it.has_failed()).map(|it| it.step.as_str()).collect();
     ensure!(failed.is_empty(), "these steps have failed: {}. {advice}", failed.join(", "));
     Ok(())
 }
@@ -71,12 +92,9 @@ pub(crate) fn conclude(done: &[Outcome], wall: Duration, advice: &str) -> Result
 pub(super) struct Failures(BTreeMap<String, BTreeSet<String>>);
 
 impl Failures {
-    fn file() -> PathBuf {
-        workspace::target().join("gate-failures.json")
-    }
-
-    pub(super) fn of_last_runs() -> Failures {
-        Failures(fs::read(Self::file()).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
+    pub(super) fn of_last_runs(suite: Suite) -> Failures {
+        let json = fs::read(suite.file(FAILURES_FILE)).ok();
+        Failures(json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -88,9 +106,9 @@ impl Failures {
     }
 
     /// Replaces the records of the steps that have run, also on the disk.
-    pub(super) fn update(&mut self, done: &[Outcome]) -> Result<()> {
+    pub(super) fn update(&mut self, suite: Suite, done: &[Outcome]) -> Result<()> {
         done.iter().for_each(|outcome| self.note(outcome));
-        Ok(fs::write(Self::file(), serde_json::to_vec(&self.0)?)?)
+        Ok(fs::write(suite.file(FAILURES_FILE), serde_json::to_vec(&self.0)?)?)
     }
 
     fn note(&mut self, Outcome { step, tally, error, .. }: &Outcome) {

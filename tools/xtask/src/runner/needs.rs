@@ -1,7 +1,7 @@
-//! What some tests need from the machine, and how the gate finds out whether this machine has it.
+//! What some tests need from the machine, and how to find out whether this machine has it.
 //!
-//! Such a test is marked `#[ignore = "needs mounts, FUSE"]`, so that a plain `cargo test` reports it as ignored. The
-//! gate runs it if the probe of each need succeeds.
+//! Such a test is marked `#[ignore = "needs mounts, FUSE"]`, so that a plain `cargo test` reports it as ignored. A suite
+//! runs it if the probe of each need succeeds.
 //! Invariants: a probe leaves nothing behind, except that it installs SeaweedFS, which Debian has no package of.
 
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 use project::command::{command, quietly};
 use project::install::seaweedfs;
 use project::workspace;
+use rustix::process::{Resource, getrlimit};
 
 use super::tally::Skip;
 
@@ -28,12 +29,14 @@ pub(crate) enum Need {
     LockedMemory,
     HugePages,
     IoUring,
+    /// A build folder on a file system in which the broker reuses the files of deleted segments.
+    Extents,
     SeaweedFs,
     /// The clients and other programs that the step `tools` installs.
     Tools,
 }
 
-const NAMES: [(&str, Need); 11] = [
+const NAMES: [(&str, Need); 12] = [
     ("mounts", Need::Mounts),
     ("FUSE", Need::Fuse),
     ("network namespaces", Need::NetworkNamespaces),
@@ -43,6 +46,7 @@ const NAMES: [(&str, Need); 11] = [
     ("8 MiB of locked memory", Need::LockedMemory),
     ("huge pages", Need::HugePages),
     ("io_uring", Need::IoUring),
+    ("ext4 or XFS", Need::Extents),
     ("SeaweedFS", Need::SeaweedFs),
     ("cargo xtask tools", Need::Tools),
 ];
@@ -57,6 +61,11 @@ impl Need {
     /// The name by which the reason of an ignored test lists this need.
     pub(super) fn name(self) -> &'static str {
         NAMES.iter().find(|(_, need)| *need == self).expect("every need has a name").0
+    }
+
+    /// Whether an ordinary user may have it, without installing anything.
+    pub(super) fn is_ordinary(self) -> bool {
+        matches!(self, Need::Ipv6 | Need::LockedMemory | Need::HugePages | Need::IoUring | Need::Extents)
     }
 
     /// Tries to use the privilege or feature.
@@ -75,6 +84,7 @@ impl Need {
             Need::LockedMemory => probe_locked_memory(),
             Need::HugePages => probe_huge_pages(),
             Need::IoUring => project::io_uring::probe(),
+            Need::Extents => probe_file_system(),
             Need::SeaweedFs => seaweedfs::path_with_weed().map(drop),
             // A missing program fails the test.
             Need::Tools => Ok(()),
@@ -82,25 +92,32 @@ impl Need {
     }
 }
 
-/// Removes the tests whose needs are met from `skips`, and returns their names. For the others that list needs, adds
-/// every unmet need to `missing`, and the error of its probe to the reason.
-pub(super) fn take_possible(skips: &mut Vec<Skip>, probe: impl Fn(Need) -> Result<()>) -> Vec<String> {
-    let mut errors: BTreeMap<Need, Option<String>> = BTreeMap::new();
-    let mut error_of = |need| {
-        let in_one_line = |error| format!("{error:#}").replace('\n', " ");
-        errors.entry(need).or_insert_with(|| probe(need).err().map(in_one_line)).clone()
-    };
-    let is_possible = |skip: &mut Skip| {
-        let Some(needs) = Need::listed_in(&skip.reason) else { return false };
+/// Probes each need at most once.
+pub(super) struct Probes<F> {
+    probe: F,
+    errors: BTreeMap<Need, Option<String>>,
+}
+
+impl<F: Fn(Need) -> Result<()>> Probes<F> {
+    pub(super) fn new(probe: F) -> Self {
+        Self { probe, errors: BTreeMap::new() }
+    }
+
+    /// Succeeds if the machine meets all needs of a test. The skip names every unmet need, and the error of its probe.
+    pub(super) fn admit(&mut self, test: &str, needs: &[Need]) -> Result<(), Skip> {
+        let (mut missing, mut reasons) = (Vec::new(), Vec::new());
         for need in needs {
-            if let Some(error) = error_of(need) {
-                skip.reason += &format!(" ({error})");
-                skip.missing.push(need.name().to_owned());
+            let probe = || (self.probe)(*need).err().map(|error| format!("{error:#}").replace('\n', " "));
+            if let Some(error) = self.errors.entry(*need).or_insert_with(probe) {
+                missing.push(need.name().to_owned());
+                reasons.push(format!("{} ({error})", need.name()));
             }
         }
-        skip.missing.is_empty()
-    };
-    skips.extract_if(.., is_possible).map(|skip| skip.test).collect()
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(Skip { test: test.to_owned(), reason: format!("needs {}", reasons.join(", ")), missing })
+    }
 }
 
 /// Tries to make a network namespace that is connected to nothing. Most systems let any user do that.
@@ -131,10 +148,15 @@ fn probe_cgroup(root: &str, limit: &str) -> Result<()> {
 }
 
 fn probe_locked_memory() -> Result<()> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the call only writes into the struct.
-    ensure!(unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &raw mut limit) } == 0, "getrlimit failed");
-    ensure!(limit.rlim_max >= 8 << 20, "the limit is {} bytes", limit.rlim_max);
+    let limit = getrlimit(Resource::Memlock).maximum.unwrap_or(u64::MAX);
+    ensure!(limit >= 8 << 20, "the limit is {limit} bytes");
+    Ok(())
+}
+
+fn probe_file_system() -> Result<()> {
+    let folder = workspace::target();
+    let kind = rustix::fs::statfs(&folder)?.f_type;
+    ensure!([libc::EXT4_SUPER_MAGIC, libc::XFS_SUPER_MAGIC].contains(&kind), "{} is on neither", folder.display());
     Ok(())
 }
 
@@ -150,22 +172,20 @@ mod tests {
 
     #[test]
     fn a_test_runs_only_if_all_its_needs_are_met() {
-        let skip = |test: &str, reason: &str| Skip { test: test.into(), reason: reason.into(), missing: Vec::new() };
-        let long = skip("c", "takes minutes: cargo xtask outages");
-        let mut skips = vec![skip("a", "needs mounts"), skip("b", "needs mounts, FUSE"), long.clone()];
-        let possible = take_possible(&mut skips, |need| {
+        let mut probes = Probes::new(|need| {
             ensure!(need == Need::Mounts, "no device");
             Ok(())
         });
-        assert_eq!(possible, ["a"]);
-        let without_fuse = Skip { missing: vec!["FUSE".into()], ..skip("b", "needs mounts, FUSE (no device)") };
-        assert_eq!(skips, [without_fuse, long]);
+        assert_eq!(probes.admit("a", &[Need::Mounts]), Ok(()));
+        let without_fuse = Skip { missing: vec!["FUSE".into()], ..Skip::for_reason("needs FUSE (no device)", "b") };
+        assert_eq!(probes.admit("b", &[Need::Mounts, Need::Fuse]), Err(without_fuse));
+        assert_eq!(Need::listed_in("takes minutes: cargo xtask outages"), None);
     }
 
     #[test]
     fn a_skip_names_every_unmet_need() {
-        let mut skips = vec![Skip { test: "a".into(), reason: "needs io_uring, FUSE".into(), missing: Vec::new() }];
-        take_possible(&mut skips, |_| anyhow::bail!("refused"));
-        assert_eq!(skips[0].missing, ["io_uring", "FUSE"]);
+        let needs = Need::listed_in("needs io_uring, FUSE").unwrap();
+        let skip = Probes::new(|_| anyhow::bail!("refused")).admit("a", &needs).unwrap_err();
+        assert_eq!(skip.missing, ["io_uring", "FUSE"]);
     }
 }

@@ -1,4 +1,4 @@
-//! The strict mode of the gate, in which a step fails if it skips a test because the machine lacks something.
+//! The strict mode of a suite, in which a step fails if it skips a test because the machine lacks something.
 //!
 //! Two kinds of skip are expected, and fail nothing: a test that another command runs, and a test that needs io_uring
 //! in a run with `--without-io-uring`.
@@ -31,8 +31,8 @@ pub(super) fn refuse_unexpected_skips(result: Result<()>, tally: &mut Tally, wai
     }
     let earlier_error = result.err().map(|error| format!("{error:#}, and ")).unwrap_or_default();
     bail!(
-        "{earlier_error}tests were skipped because this machine lacks: {}. Provide what is missing \
-         (docs/internals/testing.md#what-is-skipped), or run `cargo xtask ci` without --strict",
+        "{earlier_error}tests were left out because this machine lacks: {}. Provide what is missing \
+         (docs/internals/testing.md#what-is-left-out), or run the command without --strict",
         Vec::from_iter(all_missing).join(", ")
     )
 }

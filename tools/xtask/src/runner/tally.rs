@@ -21,6 +21,11 @@ pub(crate) struct Skip {
 }
 
 impl Skip {
+    /// The skip of a test that is left to another command.
+    pub(super) fn for_reason(reason: &str, test: &str) -> Skip {
+        Skip { test: test.to_owned(), reason: reason.to_owned(), missing: Vec::new() }
+    }
+
     /// The skip of a test that cannot run because this machine lacks `need`.
     pub(super) fn for_lack_of(need: &str, test: &str) -> Skip {
         Skip { test: test.to_owned(), reason: format!("needs {need}"), missing: vec![need.to_owned()] }
@@ -59,7 +64,7 @@ impl Tally {
         Self { failed: 1, failures: vec![test.to_owned()], panics, times, ..Self::default() }
     }
 
-    pub(super) fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
         self.skips.extend(other.skips);
@@ -71,13 +76,13 @@ impl Tally {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skips.len())
+        write!(f, "{} passed, {} failed, {} left out", self.passed, self.failed, self.skips.len())
     }
 }
 
 fn skip(line: &str) -> Option<Skip> {
     let (test, reason) = line.strip_prefix("test ")?.split_once(" ... ignored, ")?;
-    Some(Skip { test: test.to_owned(), reason: reason.to_owned(), missing: Vec::new() })
+    Some(Skip::for_reason(reason, test))
 }
 
 /// The beginning of each panic's message.
@@ -104,7 +109,7 @@ mod tests {
             "test result: FAILED. 10 passed; 2 failed; 0 ignored; 0 measured; 0 filtered out; finished in 4.00s",
         ];
         let tally = Tally::read(&lines).expect("it is complete");
-        assert_eq!(tally.to_string(), "13 passed, 2 failed, 1 skipped");
+        assert_eq!(tally.to_string(), "13 passed, 2 failed, 1 left out");
         assert_eq!(tally.skips, [Skip { test: "a::b".into(), reason: "needs mounts".into(), missing: Vec::new() }]);
     }
 
@@ -112,7 +117,7 @@ mod tests {
     fn a_failed_test_is_named_and_timed_and_its_reason_is_kept() {
         let (place, time) = ("thread 'a' (7) panicked at a.rs:1:2:", Time::default());
         let tally = Tally::of_one("a", time, Some(&format!("output\n{place}\nwhy\n\nfailures:")));
-        assert_eq!(tally.to_string(), "0 passed, 1 failed, 0 skipped");
+        assert_eq!(tally.to_string(), "0 passed, 1 failed, 0 left out");
         assert_eq!((tally.failures, tally.times), (vec!["a".to_owned()], vec![(time, "a".to_owned())]));
         assert_eq!(tally.panics, [place, "why"]);
     }
