@@ -16,9 +16,9 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup default 1.100
-      - run: cargo install --locked cargo-deny --version '^0.19'
+      - run: cargo install --locked cargo-deny
       - run: cargo deny --workspace --locked check advisories

@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup default 1.100
@@ -34,10 +34,12 @@ jobs:
       # The root package has the tests with real brokers, and no property test.
       TESTS: cargo test --workspace --exclude chronik --no-fail-fast
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup default 1.100
+      # The tests of chronik-bench start it.
+      - run: cargo build --bin chronik-server
       - run: PROPTEST_RNG_SEED="$SEED" $TESTS
       - if: failure()
         run: echo "Check out $GITHUB_SHA, and run PROPTEST_RNG_SEED=$SEED $TESTS" | tee -a "$GITHUB_STEP_SUMMARY"
