@@ -49,6 +49,12 @@ pub(crate) fn eventually<T>(limit: Duration, what: &str, mut condition: impl FnM
     harness::poll(limit, harness::PAUSE, what, || Ok(condition())).unwrap_or_else(|error| panic!("{error}"))
 }
 
+/// Panics in a test that lacks `#[ignore]`. It would pass here, and fail on a machine that does not meet the `need`.
+fn require_mark(need: &str, used: &str) {
+    let runs_ignored = std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored");
+    assert!(runs_ignored, r#"this test uses {used}: mark it with #[ignore = "needs {need}"]"#);
+}
+
 /// A topic name that no other test uses.
 pub(crate) fn fresh_name(prefix: &str) -> String {
     use std::sync::atomic::{AtomicU32, Ordering};

@@ -3,12 +3,13 @@
 //! Invariants: it must outlive the brokers in it.
 
 use super::broker::Options;
-use super::fresh_name;
+use super::{fresh_name, require_mark};
 
 pub(crate) struct Cgroup(harness::cgroup::Cgroup);
 
 impl Cgroup {
     pub(crate) fn with_mib(mib: usize) -> Cgroup {
+        require_mark("cgroups", "a cgroup");
         Cgroup(harness::cgroup::Cgroup::new(&fresh_name("chronik-test"), mib).expect("a cgroup that limits memory"))
     }
 

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use super::require_mark;
+
 /// A third-party client that runs longer than this is considered stuck.
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -94,7 +96,7 @@ pub(crate) fn copy_folder(from: &Path, to: &Path, sparse: &str) {
 /// The command for an installed program. Panics if the program is missing.
 pub(crate) fn program(name: &str) -> Command {
     if !ON_EVERY_MACHINE.contains(&name) {
-        require_the_tools(name);
+        require_mark("cargo xtask tools", name);
     }
     // The `sbin` folders may be in root's `PATH` only.
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
@@ -134,13 +136,8 @@ fn read_aside(mut stream: impl Read + Send + 'static) -> std::thread::JoinHandle
 
 /// The folder in which `cargo xtask tools` has installed some clients. Panics if they are missing.
 pub(crate) fn installed(name: &str) -> PathBuf {
-    require_the_tools(name);
+    require_mark("cargo xtask tools", name);
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name(name);
     assert!(folder.join(".installed").exists(), "{} {MISSING}", folder.display());
     folder
-}
-
-fn require_the_tools(name: &str) {
-    let runs_ignored = std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored");
-    assert!(runs_ignored, r#"this test uses {name}: mark it with #[ignore = "needs cargo xtask tools"]"#);
 }

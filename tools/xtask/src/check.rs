@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::runner::programs::{BLACK_BOX, Program};
 use crate::runner::report::{self, Outcome};
 use crate::runner::selection::{self, BLACK_BOX_OF_CHECK};
-use crate::runner::{Step, Suite, Tally, Time, parallel};
+use crate::runner::{Skip, Step, Suite, Tally, Time, parallel};
 
 /// A test that has once taken longer than this is left to `cargo xtask test`. The build runs beside the tests, so the
 /// wall time is a rough measure.
@@ -95,7 +95,8 @@ impl Record {
         }
         let times = self.times.entry(program.folder.join(&program.name).display().to_string()).or_default();
         let is_quick = |test: &str| times.get(test).is_none_or(|time| time.cpu <= SLOW.cpu && time.wall <= SLOW.wall);
-        let mut tests = program.runnable(Suite::Test, &is_quick, tally)?;
+        let mut tests = program.runnable(Suite::Test, &|_| true, tally)?;
+        tally.skips.extend(tests.extract_if(.., |test| !is_quick(&test.name)).map(|test| Skip::as_slow(&test.name)));
         tests.sort_by_key(|test| times.get(&test.name).copied());
         let earlier = tally.times.len();
         let result = parallel::run(tests, tally);

@@ -36,7 +36,7 @@ use project::command::command;
 use report::{Failures, Outcome};
 pub(crate) use steps::Step;
 pub(crate) use suite::Suite;
-pub(crate) use tally::Tally;
+pub(crate) use tally::{Skip, Tally};
 pub(crate) use timed::Time;
 
 /// Arguments of `cargo xtask test`, `lint` and `gate`.
@@ -71,6 +71,12 @@ impl Mode {
         flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag))
     }
 
+    /// How to repeat the failures of a run. In another mode, they could pass without being mended.
+    fn advice(self, suite: Suite) -> String {
+        let flags = Vec::from_iter(Mode { failed: true, ..self }.flags()).join(" ");
+        format!("`cargo xtask {suite} {flags}` runs only those again")
+    }
+
     /// The needs that this mode takes away on purpose. A strict run may skip the tests that have them.
     fn waived_needs(self) -> &'static [Need] {
         if self.without_io_uring { &[Need::IoUring] } else { &[] }
@@ -89,7 +95,7 @@ pub(crate) fn run(suite: Suite, options: &Options) -> Result<()> {
     let done = run_lanes(suite, &steps, options.mode);
     failures.update(suite, &done)?;
     report::list_tests(suite, &done)?;
-    report::conclude(&done, started.elapsed(), &format!("`cargo xtask {suite} --failed` runs only those again"))
+    report::conclude(&done, started.elapsed(), &options.mode.advice(suite))
 }
 
 /// The steps that the options ask for, and those that they need.
@@ -179,6 +185,12 @@ mod tests {
         assert!(strict.strict && !strict.failed && strict.waived_needs().is_empty());
         let lenient = mode_of_step(&["--failed", "--without-io-uring"]);
         assert!(!lenient.strict && lenient.failed && lenient.waived_needs() == [Need::IoUring]);
+    }
+
+    #[test]
+    fn failures_are_repeated_in_the_mode_in_which_they_have_failed() {
+        let advice = options(&["--strict", "--without-io-uring"]).mode.advice(Suite::Test);
+        assert!(advice.starts_with("`cargo xtask test --failed --strict --without-io-uring`"), "{advice}");
     }
 
     #[test]

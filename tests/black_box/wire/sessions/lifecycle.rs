@@ -67,6 +67,7 @@ fn a_wrong_id_epoch_or_version_is_refused_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs cgroups"]
 fn a_session_beyond_the_budget_is_declined_and_its_fetch_is_served() {
     let cgroup = Cgroup::with_mib(256);
     let broker = Broker::start_with(cgroup.confine(Options::default().shards(1)));

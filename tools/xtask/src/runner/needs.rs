@@ -83,7 +83,8 @@ impl Need {
             Need::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).map(drop).context("listening on ::1"),
             Need::LockedMemory => probe_locked_memory(),
             Need::HugePages => probe_huge_pages(),
-            Need::IoUring => project::io_uring::probe(),
+            // The probe's ring fits into less locked memory than a broker's rings do.
+            Need::IoUring => project::io_uring::probe().and_then(|()| probe_locked_memory()),
             Need::Extents => probe_file_system(),
             Need::SeaweedFs => seaweedfs::path_with_weed().map(drop),
             // A missing program fails the test.
@@ -149,7 +150,7 @@ fn probe_cgroup(root: &str, limit: &str) -> Result<()> {
 
 fn probe_locked_memory() -> Result<()> {
     let limit = getrlimit(Resource::Memlock).maximum.unwrap_or(u64::MAX);
-    ensure!(limit >= 8 << 20, "the limit is {limit} bytes");
+    ensure!(limit >= 8 << 20, "the limit of locked memory is {limit} bytes");
     Ok(())
 }
 

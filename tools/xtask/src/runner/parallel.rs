@@ -5,7 +5,7 @@
 //! Why two processors: a broker starts a shard for each processor that it may use. On a large machine, every test would
 //!   otherwise start dozens of shards on the same processors, and would not test what it does on a small one.
 
-use std::num::NonZero;
+use std::fs;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -87,11 +87,19 @@ impl Progress {
 
 fn pairs_of_this_machine() -> Result<Vec<[usize; 2]>> {
     let allowed = sched_getaffinity(None)?;
-    // A container's quota may be for fewer processors than it can run on.
-    let usable = std::thread::available_parallelism().map_or(1, NonZero::get);
-    let processors = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|number| allowed.is_set(*number)).take(usable));
+    let mut processors = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|number| allowed.is_set(*number)));
+    // A container's quota may be for fewer processors than it can run on. Not all containers of a host may take the first.
+    let (usable, first) = (std::thread::available_parallelism()?.get(), rand::random_range(0..processors.len()));
+    processors.rotate_left(first);
+    processors.truncate(usable);
+    Ok(pairs(&processors, memory_bytes()))
+}
+
+/// The memory of the machine, or of the container that this process runs in.
+fn memory_bytes() -> u64 {
     let machine = rustix::system::sysinfo();
-    Ok(pairs(&processors, machine.totalram * u64::from(machine.mem_unit)))
+    let limit = fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
+    limit.unwrap_or(u64::MAX).min(machine.totalram * u64::from(machine.mem_unit))
 }
 
 /// Divides the processors into as many pairs as the memory allows. An odd processor shares the first one.

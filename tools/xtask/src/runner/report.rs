@@ -57,14 +57,19 @@ pub(super) fn list_tests(suite: Suite, done: &[Outcome]) -> Result<()> {
     ran.iter().take(SLOWEST_SHOWN).for_each(|line| print!("slowest       {line}"));
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for skip in skips {
-        if skip.missing.is_empty() {
-            *counts.entry(&skip.reason).or_default() += 1;
-        } else {
+        if !skip.missing.is_empty() {
             print!("{}", line(skip));
+        } else if skip.names_its_command() {
+            *counts.entry("run by a long command of their own").or_default() += 1;
+        } else {
+            *counts.entry(&skip.reason).or_default() += 1;
         }
     }
     counts.iter().for_each(|(reason, count)| println!("left out {count:>4}: {reason}"));
-    suite.leaves_to_the_gate().into_iter().for_each(|what| println!("`cargo xtask gate` also runs {what}."));
+    if suite == Suite::Test {
+        println!("`cargo xtask gate` runs the slow tests, and those that need root or other programs.");
+        println!("It adds the linters, more seeds, the injected faults, fuzzing and the upgrade.");
+    }
     println!("{} names every test, with its time or the reason why it was left out.", file.display());
     Ok(())
 }

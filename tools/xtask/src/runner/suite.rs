@@ -99,15 +99,7 @@ impl Suite {
         } else {
             !selection::has(HEAVY_UNIT_TESTS, &format!("{}::{test}", program.name))
         };
-        if self == Suite::Gate || is_quick { Ok(()) } else { Err(Skip::for_reason("too slow for this command", test)) }
-    }
-
-    /// What the gate runs beside the tests that this suite names as left out.
-    pub(super) fn leaves_to_the_gate(self) -> Option<&'static str> {
-        (self == Suite::Test).then_some(
-            "the linters, librdkafka's own tests, more seeds, the injected faults, fuzzing, the upgrade, \
-             and the tests above that name no other command",
-        )
+        if self == Suite::Gate || is_quick { Ok(()) } else { Err(Skip::as_slow(test)) }
     }
 }
 

@@ -26,6 +26,15 @@ impl Skip {
         Skip { test: test.to_owned(), reason: reason.to_owned(), missing: Vec::new() }
     }
 
+    pub(crate) fn as_slow(test: &str) -> Skip {
+        Skip::for_reason("too slow for this command", test)
+    }
+
+    /// Whether the reason has the form `takes minutes: cargo xtask keys`.
+    pub(super) fn names_its_command(&self) -> bool {
+        self.reason.contains(": cargo ")
+    }
+
     /// The skip of a test that cannot run because this machine lacks `need`.
     pub(super) fn for_lack_of(need: &str, test: &str) -> Skip {
         Skip { test: test.to_owned(), reason: format!("needs {need}"), missing: vec![need.to_owned()] }
