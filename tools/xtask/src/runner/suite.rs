@@ -36,7 +36,7 @@ impl Suite {
                 // The upgrade comes last, because its clients give up on a busy machine.
                 &[Fmt, Tidy, Tools, Deny, Scripts, BlackBox, Librdkafka, Unit, Fuzz, Upgrade],
                 // Only this lane calls for cargo's lock.
-                &[Build, BuildTests, Clippy, Doc, Sim, Injected, BuildRelease],
+                &[Build, BuildTests, BuildRelease, Clippy, Doc, Sim, Injected],
             ],
         }
     }
