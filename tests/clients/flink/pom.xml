@@ -6,8 +6,8 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <!-- The latest release that has a connector for Kafka. -->
-    <flink.version>2.3.1</flink.version>
+    <!-- The latest release that has a connector for Kafka, and flink-connector-base. -->
+    <flink.version>2.3.0</flink.version>
   </properties>
   <dependencies>
     <dependency><groupId>org.apache.flink</groupId><artifactId>flink-clients</artifactId><version>${flink.version}</version></dependency>

@@ -17,9 +17,12 @@
   </properties>
   <dependencyManagement>
     <dependencies>
-      <!-- All parts of JUnit need the same version, whichever Kafka's poms ask for. -->
+      <!--
+        All parts of JUnit need the same version, whichever Kafka's poms ask for. It cannot be JUnit 6: Kafka's tests
+        read their parameters from their display names, in which that release quotes them.
+      -->
       <dependency>
-        <groupId>org.junit</groupId><artifactId>junit-bom</artifactId><version>6.1.3</version>
+        <groupId>org.junit</groupId><artifactId>junit-bom</artifactId><version>5.14.4</version>
         <type>pom</type><scope>import</scope>
       </dependency>
     </dependencies>
@@ -180,7 +183,7 @@
         </dependency>
         <!--
           The identity provider and the KDC of the tests of OAuth and Kerberos. Kafka's compiled fixtures call into
-          them, so they have the versions that Kafka's own build has.
+          them, so they stay at the major versions that those fixtures are known to work with.
         -->
         <dependency>
           <groupId>no.nav.security</groupId><artifactId>mock-oauth2-server</artifactId><version>2.2.1</version>
