@@ -36,7 +36,11 @@ pub fn all() -> Result<()> {
 /// Installs what the linters and type checkers of all languages need, among it the clients that our programs import.
 pub fn linters() -> Result<()> {
     let missing = Vec::from_iter(TOOLCHAINS.iter().filter(|(_, program)| !exists(program)).map(|(name, _)| *name));
-    ensure!(missing.is_empty(), "this needs {}, which you must install yourself", missing.join(", "));
+    ensure!(
+        missing.is_empty(),
+        "this needs {}, which you must install yourself: see docs/internals/testing.md",
+        missing.join(", ")
+    );
     ensure_packages(Need::Build)?;
     ensure_packages(Need::Linters)?;
     kafka::install()?;

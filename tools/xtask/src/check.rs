@@ -1,7 +1,7 @@
 //! `cargo xtask check`: tells quickly whether an edit works.
 //!
 //! The unit tests of a crate run as soon as they are linked, while cargo builds the crates above it. Real brokers come
-//! next, and the formatting and the house rules last. The first step that fails ends the run.
+//! next, and the formatting and the house rules last. No test program or step begins after one has failed.
 //! Invariants: nothing is installed. A test program is left out only if it has passed, and neither it nor a file of its
 //!   package has changed since. So an edit runs the tests of its crate and of the crates that use it.
 //! Not here: slow tests and seeds (`cargo xtask test`), and clippy (`cargo xtask lint`).
@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use project::build::dev_cargo;
 use project::workspace;
 use serde::{Deserialize, Serialize};
@@ -46,19 +46,20 @@ pub(crate) fn run() -> Result<()> {
 
 /// Builds all tests, and runs those that an edit may have affected. Returns the black-box tests, which it does not run.
 fn build_and_run_changed(tally: &mut Tally) -> Result<Vec<Program>> {
-    let (mut record, mut later, mut results) = (Record::load()?, Vec::new(), Vec::new());
+    let (mut record, mut later, mut result) = (Record::load()?, Vec::new(), Ok(()));
     Program::build_each(dev_cargo("build").arg("--tests"), |program| {
-        if program.is_of_a_crate {
-            results.push(record.run_if_changed(&program, tally));
+        if program.is_of_a_crate && program.is_rebuilt && result.is_ok() {
+            result = record.run_if_changed(&program, tally);
         } else {
             later.push(program);
         }
     })?;
-    let (black_box, others): (Vec<_>, Vec<_>) = later.into_iter().partition(|program| program.name == BLACK_BOX);
-    let without_fuzzing = others.iter().filter(|program| !program.name.starts_with("fuzz"));
-    results.extend(without_fuzzing.map(|program| record.run_if_changed(program, tally)));
-    ensure!(tally.failed == 0, "{} tests have failed", tally.failed);
-    results.into_iter().collect::<Result<()>>().map(|()| black_box)
+    result?;
+    let (black_box, mut others): (Vec<_>, Vec<_>) = later.into_iter().partition(|program| program.name == BLACK_BOX);
+    others.retain(|program| !program.name.starts_with("fuzz"));
+    others.sort_by_key(|program| !program.is_rebuilt);
+    others.iter().try_for_each(|program| record.run_if_changed(program, tally))?;
+    Ok(black_box)
 }
 
 fn run_black_box(programs: &[Program], tally: &mut Tally) -> Result<()> {

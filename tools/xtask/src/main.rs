@@ -42,6 +42,8 @@ enum Task {
     /// Runs what is worth running after every edit, the quickest tests first. Installs nothing.
     Check,
     /// Runs the unit tests, seeds of the simulator, and real brokers with a real client. Needs only Rust and C's build tools.
+    ///
+    /// `cargo test NAME` runs a single test with the same build.
     Test(runner::Options),
     /// Runs the formatter, the house rules, and the linters and type checkers of every language.
     Lint(runner::Options),

@@ -42,7 +42,7 @@ pub(crate) use timed::Time;
 /// Arguments of `cargo xtask test`, `lint` and `gate`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run only this step, and the steps that it needs (may be repeated).
+    /// Run only this step, and the steps that it needs (may be repeated). Only `gate` has all of these steps.
     #[arg(long, value_name = "STEP", conflicts_with = "failed")]
     only: Vec<Step>,
     #[command(flatten)]
@@ -106,7 +106,10 @@ fn choose_steps(suite: Suite, options: &Options, failures: &Failures) -> Result<
         steps.retain(|step| failures.of(&step.name()).is_some());
     } else if !options.only.is_empty() {
         let names = Vec::from_iter(steps.iter().map(|step| step.name())).join(", ");
-        ensure!(options.only.iter().all(|step| steps.contains(step)), "the steps of `{suite}` are: {names}");
+        ensure!(
+            options.only.iter().all(|step| steps.contains(step)),
+            "the steps of `{suite}` are: {names}. `gate` has every step"
+        );
         steps.clone_from(&options.only);
     }
     Ok(steps.into_iter().flat_map(|step| suite.with_needs(step)).collect())

@@ -31,6 +31,8 @@ pub(crate) struct Program {
     pub folder: PathBuf,
     /// Whether it has the unit tests of a crate. The programs of a `tests/` folder may start other programs of the build.
     pub is_of_a_crate: bool,
+    /// Whether this build has compiled it.
+    pub is_rebuilt: bool,
 }
 
 /// A test that can run on this machine.
@@ -56,6 +58,7 @@ struct Artifact {
     manifest_path: PathBuf,
     target: Target,
     profile: Profile,
+    fresh: bool,
 }
 
 #[derive(Deserialize)]
@@ -92,6 +95,7 @@ impl Program {
                     file: artifact.executable,
                     folder: artifact.manifest_path.with_file_name(""),
                     is_of_a_crate: artifact.target.kind != ["test"],
+                    is_rebuilt: !artifact.fresh,
                 });
             }
         }

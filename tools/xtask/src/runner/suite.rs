@@ -114,7 +114,13 @@ mod tests {
     use super::*;
 
     fn program(name: &str) -> Program {
-        Program { name: name.into(), file: PathBuf::new(), folder: PathBuf::new(), is_of_a_crate: false }
+        Program {
+            name: name.into(),
+            file: PathBuf::new(),
+            folder: PathBuf::new(),
+            is_of_a_crate: false,
+            is_rebuilt: false,
+        }
     }
 
     #[test]
