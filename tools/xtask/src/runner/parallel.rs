@@ -98,8 +98,9 @@ fn pairs_of_this_machine() -> Result<Vec<[usize; 2]>> {
 /// The memory of the machine, or of the container that this process runs in.
 fn memory_bytes() -> u64 {
     let machine = rustix::system::sysinfo();
-    let limit = fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
-    limit.unwrap_or(u64::MAX).min(machine.totalram * u64::from(machine.mem_unit))
+    let files = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+    let limits = files.into_iter().filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
+    limits.fold(machine.totalram * u64::from(machine.mem_unit), u64::min)
 }
 
 /// Divides the processors into as many pairs as the memory allows. An odd processor shares the first one.

@@ -111,7 +111,7 @@ fn run_tests(suite: Suite, programs: &[Program], is_wanted: &dyn Fn(&str) -> boo
     for program in programs {
         tests.extend(program.runnable(suite, is_wanted, tally)?);
     }
-    ensure!(!tests.is_empty(), "no test ran");
+    ensure!(!tests.is_empty() || tally.skips.iter().any(|skip| !skip.missing.is_empty()), "no test was found");
     parallel::run(tests, tally)
 }
 

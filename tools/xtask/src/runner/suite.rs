@@ -33,7 +33,6 @@ impl Suite {
             Suite::Test => [&[Build, BlackBox, Unit], &[BuildTests, Sim]],
             Suite::Lint => [&[Fmt, Tidy, Deny, Scripts], &[Clippy]],
             Suite::Gate => [
-                // The upgrade comes last, because its clients give up on a busy machine.
                 &[Fmt, Tidy, Tools, Deny, Scripts, BlackBox, Librdkafka, Unit, Fuzz, Upgrade],
                 // Only this lane calls for cargo's lock.
                 &[Build, BuildTests, BuildRelease, Clippy, Doc, Sim, Injected],
