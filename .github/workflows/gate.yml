@@ -72,4 +72,5 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       # The container sees only the loop devices that existed at its start, and the tests need more at once.
       - run: for n in $(seq 0 31); do [ -e "/dev/loop$n" ] || mknod -m 660 "/dev/loop$n" b 7 "$n"; done
-      - run: cargo xtask gate --strict
+      # The container's own /tmp is an overlay, on which the tests have not been tried.
+      - run: TMPDIR="$RUNNER_TEMP" cargo xtask gate --strict

@@ -7,8 +7,8 @@
 //! Why two lanes: installs and tests with real brokers mostly wait. The steps that only compute run meanwhile, on the
 //!   processor time that those leave.
 //! Why a process for each step: the kernel then adds up the step's CPU time.
-//! Why not nextest: the README's test command may need only Rust, and compiling nextest takes about as long as the
-//!   tests do. It also cannot probe the machine for what a test needs.
+//! Why not nextest: the README's test command may need only Rust, so it would have to compile nextest first. Nextest
+//!   also cannot probe the machine for what a test needs.
 
 pub(crate) mod needs;
 pub(crate) mod parallel;

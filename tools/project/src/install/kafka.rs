@@ -117,6 +117,7 @@ pub fn loads() -> PathBuf {
 
 /// Compiles the Java clients of the measurements, and returns the folder with their classes.
 pub fn compile_loads() -> Result<PathBuf> {
+    super::ensure_packages(super::Need::Clients)?;
     let classes = workspace::empty_folder(loads())?;
     compile(LOADS, &classes)?;
     Ok(classes)
