@@ -11,6 +11,7 @@ mod ahead;
 mod authenticate;
 mod body;
 mod closed;
+mod inflow;
 mod moves;
 mod newcomers;
 mod patience;
@@ -53,6 +54,7 @@ pub(crate) struct Connections {
     questions: moves::Questions,
     heavy: traffic::HeavyConnections,
     request_memory: RequestMemory,
+    inflow: inflow::Inflow,
     read_buffers: Budget,
     memory: ShardMemory,
     closing: Cell<bool>,
@@ -68,6 +70,8 @@ struct Connection {
     /// decoded requests.
     concurrent_request_memory: Budget,
     responses: Responses,
+    /// Whether its last produce request was answered within [`inflow::PROMPT`].
+    was_prompt: Cell<bool>,
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
     client_left: Cell<bool>,
@@ -99,6 +103,7 @@ impl Connections {
             questions: moves::Questions::new(),
             heavy: traffic::HeavyConnections::default(),
             request_memory: RequestMemory::new(memory),
+            inflow: inflow::Inflow::new(),
             read_buffers: Budget::new(memory.read_buffers),
             memory: *memory,
             closing: Cell::new(false),
@@ -175,6 +180,7 @@ impl Connection {
             request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX.min(memory.produces / 2)),
             concurrent_request_memory: Budget::new(memory.decoded / 8),
             responses: Responses::default(),
+            was_prompt: Cell::new(false),
             end: Notify::default(),
             client_left: Cell::new(false),
             is_close_counted: Cell::new(false),

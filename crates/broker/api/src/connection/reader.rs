@@ -14,7 +14,7 @@ use net::frame::{FrameError, FrameReader};
 use crate::Close;
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{CloseCause, Connection, Connections, check_request_size, moves, quota};
+use crate::connection::{CloseCause, Connection, Connections, check_request_size, inflow, moves, quota};
 use crate::records::fetch::streak;
 use crate::session::client_id;
 
@@ -102,7 +102,15 @@ async fn read_one(
     count_request(broker, connections, connection, api_key, &frame);
 
     let checked = crate::check(broker, session, &frame)?;
+    let mut admitted = None;
     let of_shard = if is_produce {
+        let earlier_bytes = connection.request_bytes.used() - connection_permit.bytes();
+        admitted = Some(if inflow::passes(bytes, earlier_bytes, connection.was_prompt.get()) {
+            (session.last_progress(), None)
+        } else {
+            let counted = connections.inflow.admit(&broker.rt, bytes).await;
+            (broker.rt.now(), Some(counted))
+        });
         let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
         connection_permit.resize(permit.bytes());
         Some(permit)
@@ -114,7 +122,7 @@ async fn read_one(
         memory.admit_other(connection, bytes, arrived).await
     };
     let pending = checked.dispatch(broker, session, frame).await?;
-    let held = RequestPermits { _of_connection: connection_permit, of_shard, concurrent_memory: None };
+    let held = RequestPermits { _of_connection: connection_permit, of_shard, concurrent_memory: None, admitted };
     connection.responses.push(InFlight { pending, held });
     Ok(true)
 }

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use crate::broker::Broker;
 use crate::connection::patience::{Delay, Patience};
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{CloseCause, Connection, ahead};
+use crate::connection::{CloseCause, Connection, ahead, inflow};
 use crate::wire::response::CloseAfter;
 use crate::{EncodedResponse, Pending};
 
@@ -149,6 +149,9 @@ impl<'a> Writer<'a> {
         connection.session.held.release();
         connection.responses.on_written(out.held.len());
         connection.on_progress(&broker.rt);
+        if let Some((admitted, _)) = out.held.iter().find_map(|held| held.admitted.as_ref()) {
+            connection.was_prompt.set(connection.session.last_progress().since(*admitted) <= inflow::PROMPT);
+        }
         out.clear();
         Ok(())
     }
