@@ -2,28 +2,30 @@
 //! everything in that queue.
 //!
 //! ```text
-//! background work ── claim ──► queue ──► admission ──► the drive ◄── flush cycles
-//!   (a class of `work`)                     ▲            │    │           ▲
-//!                                           └── budget ◄─┘    └► interval ┘
+//! floods and background work ── claim ──► queue ──► admission ──► the drive ◄── flush cycles
+//!    (the classes of `work`)                           ▲            │    │           ▲
+//!                                                      └── budget ◄─┘    └► interval, allowance, crowding
 //! ```
 //!
 //! *Which core*: all shards share a [`Drive`], each through its own [`DriveHandle`].
 //! *Invariants*: a flush cycle waits neither for the budget nor for the lock. The holder of an admitted [`Claim`] waits
 //! for no other claim, and for no client: a future with a claim is polled until it ends or is dropped.
 //! *Not here*: sharing a shard's processor (the shard).
-//! *Why* a lock: background work takes it a few times for each operation, which costs less than a message would.
+//! *Why* a lock: claimed work takes it a few times for each operation, which costs less than a message would.
 
 mod admission;
+mod allowance;
 mod budget;
+mod crowding;
 mod interval;
 mod queue;
 mod work;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -31,11 +33,13 @@ use std::time::Duration;
 use model::{Monotonic, ShardId};
 
 use admission::Admission;
+use allowance::Allowance;
 use budget::Producers;
+use crowding::Crowding;
+pub use crowding::Shortage;
 use interval::CycleInterval;
 use queue::ClaimId;
-use work::PIECE_BYTES;
-pub use work::Work;
+pub use work::{PIECE_BYTES, Work};
 
 /// Every read or write counts as at least this many bytes, because drives limit operations as well as bytes per second.
 pub const OPERATION_BYTES: usize = 32 << 10;
@@ -53,13 +57,34 @@ pub struct Drive {
     flush_cycle_interval_ns: AtomicU64,
     /// While flush cycles are spaced out: the time at which every shard may begin its next flush cycle.
     next_cycle_at_ns: AtomicU64,
-    /// What the flush cycles of all shards have written.
+    /// What the flush cycles and floods of all shards have written.
     cycle_bytes: AtomicUsize,
+    /// Copies of what `crowding` has found, which flush cycles read without the lock.
+    crowded_until_ns: AtomicU64,
+    short_until_ns: AtomicU64,
+    is_short_of_operations: AtomicBool,
+}
+
+/// What a shard's next flush cycle must mind.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    /// The most bytes that the cycle should write.
+    pub cycle_bytes: usize,
+    /// Whether the drive is behind, so that large writes must take turns as [`Work::Flood`].
+    pub is_crowded: bool,
+    pub shortage: Option<Shortage>,
+}
+
+impl Room {
+    pub const UNLIMITED: Room = Room { cycle_bytes: usize::MAX, is_crowded: false, shortage: None };
 }
 
 struct State {
     admission: Admission,
     interval: CycleInterval,
+    crowding: Crowding,
+    /// What background work has transferred.
+    background_bytes: usize,
     /// The latest time that a shard has passed in.
     now: Monotonic,
     producers_until: Monotonic,
@@ -69,7 +94,7 @@ impl State {
     fn producers(&self) -> Producers {
         match self.interval.get() {
             _ if self.now >= self.producers_until => Producers::Absent,
-            Duration::ZERO => Producers::Present,
+            Duration::ZERO => Producers::Present(self.interval.idle_time()),
             interval => Producers::SpacedOut(interval),
         }
     }
@@ -77,14 +102,18 @@ impl State {
 
 impl Drive {
     pub fn new(shards: usize) -> Arc<Drive> {
-        let (admission, interval) = (Admission::default(), CycleInterval::new(shards));
+        let (admission, crowding, background_bytes, now, producers_until) = Default::default();
+        let interval = CycleInterval::new(shards);
         Arc::new(Drive {
             shards: shards as u32,
-            state: Mutex::new(State { admission, interval, now: Monotonic(0), producers_until: Monotonic(0) }),
+            state: Mutex::new(State { admission, interval, crowding, background_bytes, now, producers_until }),
             ignore_fast_cycles_until_ns: AtomicU64::new(0),
             flush_cycle_interval_ns: AtomicU64::new(0),
             next_cycle_at_ns: AtomicU64::new(0),
             cycle_bytes: AtomicUsize::new(0),
+            crowded_until_ns: AtomicU64::new(0),
+            short_until_ns: AtomicU64::new(0),
+            is_short_of_operations: AtomicBool::new(false),
         })
     }
 
@@ -98,10 +127,26 @@ impl Drive {
         let now = state.now.max(now.unwrap_or_default());
         state.now = now;
         let result = change(&mut state);
-        let admitted = state.admission.admit(now);
+        let producers = state.producers();
+        let admitted = state.admission.admit(now, producers);
+        if state.admission.take_flood_held() {
+            self.on_crowded(&mut state);
+        }
         drop(state);
         admitted.into_iter().for_each(Waker::wake);
         result
+    }
+
+    fn on_crowded(&self, state: &mut State) {
+        state.crowding.on_crowded(state.now, state.background_bytes + self.cycle_bytes.load(Relaxed));
+        self.publish(&state.crowding);
+    }
+
+    fn publish(&self, crowding: &Crowding) {
+        self.crowded_until_ns.store(crowding.crowded_until().0, Relaxed);
+        let (shortage, until) = crowding.shortage();
+        self.is_short_of_operations.store(shortage == Shortage::Operations, Relaxed);
+        self.short_until_ns.store(until.0, Relaxed);
     }
 }
 
@@ -114,6 +159,7 @@ struct HandleState {
     drive: Arc<Drive>,
     shard: ShardId,
     clock: Box<dyn Fn() -> Monotonic>,
+    allowance: RefCell<Allowance>,
     /// How often [`DriveHandle::count_delayed_claims`] has been called. A claim stores this number, to tell later
     /// whether it counts among `new_claims` or `delayed_claims`.
     delay_checks: Cell<u64>,
@@ -157,6 +203,7 @@ impl DriveHandle {
             drive,
             shard,
             clock: Box::new(clock),
+            allowance: RefCell::default(),
             delay_checks: 0.into(),
             new_claims: 0.into(),
             delayed_claims: 0.into(),
@@ -165,7 +212,7 @@ impl DriveHandle {
         })))
     }
 
-    /// Queues a claim for background work that reads or writes this many bytes. The work begins once it is admitted.
+    /// Queues a claim for work that reads or writes this many bytes. The work begins once it is admitted.
     pub fn claim(&self, work: Work, bytes: usize) -> Claim {
         let Some(access) = &self.0 else { return Claim::default() };
         let add = |state: &mut State| state.admission.add(access.shard, work, bytes.max(OPERATION_BYTES));
@@ -205,8 +252,7 @@ impl DriveHandle {
     /// Reports that a flush cycle has written `bytes` in `write_time`. That time excludes the device flush after the
     /// writes, because one device flush serves several shards.
     pub fn on_cycle_written(&self, now: Monotonic, write_time: Duration, bytes: usize) {
-        let Some(access @ HandleState { drive, .. }) = self.0.as_deref() else { return };
-        access.count_cycle_bytes(bytes);
+        let Some(HandleState { drive, .. }) = self.0.as_deref() else { return };
         let is_fast = write_time < interval::LATE_AFTER_MIN;
         if is_fast && now.0 < drive.ignore_fast_cycles_until_ns.load(Relaxed) {
             return;
@@ -222,6 +268,30 @@ impl DriveHandle {
         }
     }
 
+    pub fn room(&self, now: Monotonic) -> Room {
+        let Some(HandleState { drive, allowance, .. }) = self.0.as_deref() else { return Room::UNLIMITED };
+        let shortage = if drive.is_short_of_operations.load(Relaxed) { Shortage::Operations } else { Shortage::Bytes };
+        Room {
+            cycle_bytes: allowance.borrow().bytes(),
+            is_crowded: now.0 < drive.crowded_until_ns.load(Relaxed),
+            shortage: (now.0 < drive.short_until_ns.load(Relaxed)).then_some(shortage),
+        }
+    }
+
+    /// Reports that a flush cycle or a group of a flood has made `bytes` of producers durable in `time`.
+    pub fn on_durable(&self, now: Monotonic, time: Duration, bytes: usize) {
+        let Some(access @ HandleState { drive, .. }) = self.0.as_deref() else { return };
+        access.count_cycle_bytes(bytes);
+        if access.allowance.borrow_mut().on_durable(bytes, time) {
+            drive.update(Some(now), |state| drive.on_crowded(state));
+        }
+    }
+
+    /// The size of a write with which this shard must probe the drive, as [`Work::Probe`]. Only one shard is told.
+    pub fn take_due_probe_bytes(&self) -> Option<usize> {
+        self.0.as_ref()?.drive.lock().crowding.take_due_probe_bytes()
+    }
+
     /// Gives up all claims of this shard, which has stopped. Its tasks may never run again to drop their claims, and
     /// the other shards would wait forever.
     pub fn on_shard_stopped(&self) {
@@ -233,7 +303,7 @@ impl DriveHandle {
     }
 }
 
-/// A request to do background work on a drive. It first waits in a queue; once admitted, it holds a part of the drive's
+/// A request to do work on a drive. It first waits in a queue; once admitted, it holds a part of the drive's
 /// budget of bytes in flight. Dropping the claim gives up its place or its part. The default value is admitted at once.
 #[derive(Default)]
 #[must_use]
@@ -248,8 +318,8 @@ struct ClaimState {
 }
 
 impl Claim {
-    /// Once the claim is admitted, returns how many bytes its work may transfer. Only [`Work::CatchUp`] may get fewer
-    /// than it has asked for.
+    /// Once the claim is admitted, returns how many bytes its work may transfer. Only [`Work::Flood`] and
+    /// [`Work::CatchUp`] may get fewer than they have asked for.
     pub fn poll_admitted(&self, waker: &Waker) -> Poll<usize> {
         match &self.0 {
             Some(ClaimState { access, id, .. }) => access.drive.lock().admission.poll(*id, waker),
@@ -285,7 +355,17 @@ impl Drop for Claim {
         access.drive.update(timed.map(|(_, ended)| ended), |state| {
             if let Some((begun, ended)) = *timed {
                 let producers = state.producers();
-                state.admission.on_ended(ended, *id, ended.since(begun), producers);
+                let bytes = state.admission.on_ended(ended, *id, ended.since(begun), producers);
+                match id.work {
+                    // A flood reports what it has really written.
+                    Work::Flood => state.producers_until = ended.after(PRODUCERS_RECENT),
+                    Work::Probe => {
+                        state.background_bytes += bytes;
+                        state.crowding.on_probed(ended, bytes, ended.since(begun));
+                        access.drive.publish(&state.crowding);
+                    }
+                    _ => state.background_bytes += bytes,
+                }
             }
             state.admission.remove(*id);
         });

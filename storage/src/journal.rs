@@ -147,6 +147,10 @@ impl Journal {
     fn is_full(&self) -> bool {
         self.halves[self.current].end + ENTRY_BYTES_MAX as u64 > self.file_bytes
     }
+    /// Whether less than a quarter of the current file is left.
+    pub fn is_nearly_full(&self) -> bool {
+        4 * (self.halves[self.current].end + ENTRY_BYTES_MAX as u64) > 3 * self.file_bytes
+    }
     /// Finishes an entry and plans its write.
     pub fn end(&mut self, entry: Entry) -> EntryPlan {
         if !entry.lease().is(&self.halves[self.current].lease) {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use model::{Monotonic, ShardId};
 
 use super::Work;
-use super::budget::{Budget, Operation, Producers};
+use super::budget::{Budget, Operation, Producers, Queue};
 use super::queue::{ClaimId, FairQueue, Waiting};
 use super::work::PIECE_BYTES;
 
@@ -29,10 +29,13 @@ pub(super) struct Admission {
     measurement: Option<Measurement>,
     last_number: u64,
     stopped_shards: BTreeSet<usize>,
+    /// Whether a flood has had to wait, or has got less than it asked for, since [`Admission::take_flood_held`].
+    is_flood_held: bool,
 }
 
 struct Admitted {
     shard: ShardId,
+    queue: Queue,
     bytes: usize,
     in_flight_bytes: usize,
 }
@@ -55,20 +58,29 @@ impl Admission {
     }
 
     /// Returns the wakers of the claims that are admitted now.
-    pub(super) fn admit(&mut self, now: Monotonic) -> Vec<Waker> {
+    pub(super) fn admit(&mut self, now: Monotonic, producers: Producers) -> Vec<Waker> {
         let mut wakers = Vec::new();
-        while let Some((id, bytes)) = self.next(now) {
+        loop {
+            let is_long = producers == Producers::Absent || self.queue.has(Work::Flood);
+            let queue = if is_long { Queue::Long } else { Queue::Short };
+            let Some((id, bytes)) = self.next(now, queue) else { break };
             let Waiting { shard, waker, bytes: wanted, .. } = self.queue.take_turn(id, bytes);
+            self.is_flood_held |= id.work == Work::Flood && bytes < wanted;
             self.alone = (self.admitted.is_empty() && bytes == least_bytes(id.work, wanted)).then_some(id.number);
             self.in_flight_bytes += bytes;
-            self.admitted.insert(id.number, Admitted { shard, bytes, in_flight_bytes: self.in_flight_bytes });
+            self.admitted.insert(id.number, Admitted { shard, queue, bytes, in_flight_bytes: self.in_flight_bytes });
             wakers.extend(waker);
         }
+        self.is_flood_held |= self.queue.has(Work::Flood);
         wakers
     }
 
+    pub(super) fn take_flood_held(&mut self) -> bool {
+        std::mem::take(&mut self.is_flood_held)
+    }
+
     /// The claim that may begin now, and the bytes that it gets.
-    fn next(&mut self, now: Monotonic) -> Option<(ClaimId, usize)> {
+    fn next(&mut self, now: Monotonic, queue: Queue) -> Option<(ClaimId, usize)> {
         if let Some(late) = self.measurement.take_if(|measurement| now >= measurement.deadline) {
             self.budget.postpone_measurement(late.id.work, now);
         }
@@ -80,8 +92,12 @@ impl Admission {
             let claim = self.queue.get_mut(id).filter(|_| self.admitted.is_empty())?;
             return Some((id, least_bytes(id.work, claim.bytes)));
         }
-        let room_bytes = self.budget.bytes().saturating_sub(self.in_flight_bytes);
-        (room_bytes > 0 || self.admitted.is_empty()).then(|| (id, room_bytes.clamp(least_bytes(id.work, bytes), bytes)))
+        let budget_bytes = self.budget.bytes(queue);
+        let room_bytes = budget_bytes.saturating_sub(self.in_flight_bytes);
+        // A flood in small groups would spend the drive on operations and commits.
+        let offered_bytes = if id.work == Work::Flood { room_bytes.max(budget_bytes / 2) } else { room_bytes };
+        (room_bytes > 0 || self.admitted.is_empty())
+            .then(|| (id, offered_bytes.clamp(least_bytes(id.work, bytes), bytes)))
     }
 
     pub(super) fn budget(&self) -> &Budget {
@@ -99,11 +115,12 @@ impl Admission {
         }
     }
 
-    /// The work of an admitted claim has taken `time`.
-    pub(super) fn on_ended(&mut self, now: Monotonic, id: ClaimId, time: Duration, producers: Producers) {
-        let Some(&Admitted { bytes, in_flight_bytes, .. }) = self.admitted.get(&id.number) else { return };
-        let was_alone = self.alone == Some(id.number);
-        self.budget.on_ended(now, &Operation { work: id.work, bytes, in_flight_bytes, time, was_alone }, producers);
+    /// The work of an admitted claim has taken `time`. Returns the bytes of the claim.
+    pub(super) fn on_ended(&mut self, now: Monotonic, id: ClaimId, time: Duration, producers: Producers) -> usize {
+        let Some(&Admitted { queue, bytes, in_flight_bytes, .. }) = self.admitted.get(&id.number) else { return 0 };
+        let (work, was_alone) = (id.work, self.alone == Some(id.number));
+        self.budget.on_ended(now, &Operation { work, queue, bytes, in_flight_bytes, time, was_alone }, producers);
+        bytes
     }
 
     pub(super) fn remove(&mut self, id: ClaimId) {

@@ -1,11 +1,17 @@
-//! Learns how many bytes of background work may be in flight on a drive: enough to keep it busy, and so few that they
-//! form only a short queue. Pure: callers pass the time in.
+//! Learns how many claimed bytes may be in flight on a drive: enough to keep it busy, and so few that they form only a
+//! short queue. Pure: callers pass the time in.
 //!
 //! Each operation is compared with its class's *unloaded time*, which is the time of an operation that had no other
-//! background work beside it. An operation may take 2 ms longer than that, plus what its class may add, or 50 ms longer
-//! if the drive has no producers. The bytes that were in flight, times the allowed time over the real one, are the budget
-//! that would have been right. The budget moves halfway there while one budget of bytes is transferred.
+//! claim beside it. The bytes that were in flight, times the allowed time over the real one, are the budget that would
+//! have been right. The budget moves halfway there while one budget of bytes is transferred.
 //!
+//! | the operation was admitted | it may take longer than the unloaded time by |
+//! |---|---|
+//! | beside flush cycles that keep up | two idle cycles, from 0.25 to 2 ms, or by what its class may add |
+//! | while a flood waited, or on a drive without producers | three unloaded times, from 25 to 75 ms |
+//!
+//! *Why* two budgets, one for each row: a flood needs the whole rate of the drive, and background work must not keep the
+//! flood's queue alive after it.
 //! *Why* no fixed latency marks a drive as overloaded: an operation on a distant drive takes long without any queue.
 //! *Why* the unloaded time is measured again and again: a drive may become faster or slower, and producers fill it more
 //! or less. A budget that shrinks without helping soon admits one operation at a time, and each of those measures it.
@@ -18,9 +24,14 @@ use model::Monotonic;
 use super::Work;
 
 const INITIAL_BYTES: f64 = (2 << 20) as f64;
-/// The queue that background work may always keep, so that a late wake-up does not leave the drive idle.
-const QUEUE_TIME: Duration = Duration::from_millis(2);
-const QUEUE_TIME_WITHOUT_PRODUCERS: Duration = Duration::from_millis(50);
+/// The bounds of the queue that background work may keep, so that a late wake-up does not leave the drive idle. A
+/// produce meets that queue up to four times: in the write and the flush of its own cycle, and of the one before.
+const SHORT_QUEUE_MIN: Duration = Duration::from_micros(250);
+const SHORT_QUEUE_MAX: Duration = Duration::from_millis(2);
+/// Long enough that the commits and the gaps between a shard's groups cost few percent of the rate.
+pub(super) const LONG_QUEUE: Duration = Duration::from_millis(25);
+/// A drive with slow operations needs a queue of this many for that.
+const LONG_QUEUE_OPERATIONS: u32 = 3;
 /// One fast operation shows no more than that the drive could take this many times the bytes in flight.
 const GROWTH_MAX: f64 = 2.0;
 /// The unloaded time is due again after this long, and after this many operations and unloaded times. The drive is
@@ -33,14 +44,23 @@ const DOUBT_DIVISOR: u32 = 8;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Producers {
     Absent,
-    Present,
+    /// A small cycle takes this long on the idle drive.
+    Present(Duration),
     /// Their cycles have formed a queue, which this interval is there to remove.
     SpacedOut(Duration),
+}
+
+/// Which of the two budgets applies.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Queue {
+    Short,
+    Long,
 }
 
 /// An operation that has ended.
 pub(super) struct Operation {
     pub(super) work: Work,
+    pub(super) queue: Queue,
     pub(super) bytes: usize,
     /// The bytes in flight when it was admitted, its own included.
     pub(super) in_flight_bytes: usize,
@@ -63,14 +83,15 @@ struct ClassTimes {
 }
 
 impl ClassTimes {
-    fn on_measured(&mut self, now: Monotonic, time: Duration, producers: Producers) {
+    fn on_measured(&mut self, now: Monotonic, time: Duration, queue: Queue, producers: Producers) {
         let known = self.unloaded.unwrap_or_default();
         let time_max = match producers {
+            _ if queue == Queue::Long => 2 * known + LONG_QUEUE,
             // Background work that took the cycles' queue for the drive's own time would keep that queue alive.
             // Without it, an operation waits for half a round of cycles on average.
-            Producers::SpacedOut(interval) => known.max(interval / 2).max(QUEUE_TIME),
+            Producers::SpacedOut(interval) => known.max(interval / 2).max(SHORT_QUEUE_MAX),
             // One stall must not allow a long queue.
-            Producers::Absent | Producers::Present => 2 * known + QUEUE_TIME,
+            Producers::Absent | Producers::Present(_) => 2 * known + SHORT_QUEUE_MAX,
         };
         let time = *self.unloaded.insert(time.min(time_max));
         self.postpone(now, if time > known * 5 / 4 { DOUBT_DIVISOR } else { 1 });
@@ -83,25 +104,25 @@ impl ClassTimes {
 }
 
 pub(super) struct Budget {
-    bytes: f64,
+    bytes_by_queue: [f64; 2],
     times_by_work: [ClassTimes; Work::COUNT],
 }
 
 impl Default for Budget {
     fn default() -> Budget {
-        Budget { bytes: INITIAL_BYTES, times_by_work: Default::default() }
+        Budget { bytes_by_queue: [INITIAL_BYTES; 2], times_by_work: Default::default() }
     }
 }
 
 impl Budget {
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes.ceil() as usize
+    pub(super) fn bytes(&self, queue: Queue) -> usize {
+        self.bytes_by_queue[queue as usize].ceil() as usize
     }
 
     /// Whether the next operation of this class should run alone.
     pub(super) fn is_measurement_due(&self, work: Work, now: Monotonic) -> bool {
         let times = &self.times_by_work[work as usize];
-        times.operations_left == 0 && now >= times.due
+        work == Work::Probe || times.operations_left == 0 && now >= times.due
     }
 
     /// How long the latest operation of this class has waited in the drive's queue.
@@ -114,19 +135,26 @@ impl Budget {
     }
 
     pub(super) fn on_ended(&mut self, now: Monotonic, operation: &Operation, producers: Producers) {
-        let Operation { work, bytes, in_flight_bytes, time, was_alone } = *operation;
+        let Operation { work, queue, bytes, in_flight_bytes, time, was_alone } = *operation;
         let times = &mut self.times_by_work[work as usize];
         times.operations_left = times.operations_left.saturating_sub(1);
         let fastest = *times.fastest.insert(times.fastest.map_or(time, |known| time.min(known * 257 / 256)));
         times.queued = time - fastest;
         if was_alone {
-            times.on_measured(now, time, producers);
+            times.on_measured(now, time, queue, producers);
         }
-        let Some(unloaded) = times.unloaded else { return };
-        let queue_time = if producers == Producers::Absent { QUEUE_TIME_WITHOUT_PRODUCERS } else { QUEUE_TIME };
-        let allowed = unloaded + queue_time + work.added_time(unloaded);
+        let Some(unloaded) = times.unloaded.filter(|_| work != Work::Probe) else { return };
+        let queue_time = match (queue, producers) {
+            (Queue::Long, _) => {
+                (LONG_QUEUE_OPERATIONS * unloaded).clamp(LONG_QUEUE, LONG_QUEUE_OPERATIONS * LONG_QUEUE)
+            }
+            (Queue::Short, Producers::Present(idle)) => idle.saturating_mul(2).clamp(SHORT_QUEUE_MIN, SHORT_QUEUE_MAX),
+            (Queue::Short, Producers::Absent | Producers::SpacedOut(_)) => SHORT_QUEUE_MAX,
+        };
+        let allowed = unloaded + queue_time.max(work.added_time(unloaded));
         let right_bytes = in_flight_bytes as f64 * allowed.div_duration_f64(time).min(GROWTH_MAX);
-        let goal = if time <= allowed { right_bytes.max(self.bytes) } else { right_bytes.min(self.bytes) };
-        self.bytes += (goal - self.bytes) * (bytes as f64 / self.bytes).min(1.0) / 2.0;
+        let budget = &mut self.bytes_by_queue[queue as usize];
+        let goal = if time <= allowed { right_bytes.max(*budget) } else { right_bytes.min(*budget) };
+        *budget += (goal - *budget) * (bytes as f64 / *budget).min(1.0) / 2.0;
     }
 }

@@ -67,6 +67,10 @@ impl CycleInterval {
         self.interval
     }
 
+    pub(super) fn idle_time(&self) -> Duration {
+        self.idle_time
+    }
+
     pub(super) fn reset(&mut self) {
         self.interval = Duration::ZERO;
     }

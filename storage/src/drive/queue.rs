@@ -53,6 +53,10 @@ impl FairQueue {
         class?.waiting.values().next()
     }
 
+    pub(super) fn has(&self, work: Work) -> bool {
+        !self.classes[work as usize].waiting.is_empty()
+    }
+
     /// Ends the wait of a claim that gets this many bytes.
     pub(super) fn take_turn(&mut self, id: ClaimId, bytes: usize) -> Waiting {
         let class = &mut self.classes[id.work as usize];

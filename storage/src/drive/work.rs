@@ -1,10 +1,14 @@
-//! The classes of background work, and the share that each gets of a drive and of a shard's processor.
+//! The classes of work that waits for a drive, and the share that each gets of a drive and of a shard's processor.
 
 use std::time::Duration;
 
-/// Work that no producer waits for.
+/// Work outside the flush cycles. Producers wait only for [`Work::Flood`]; the rest is *background work*.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
+    /// Writing the new records for which the flush cycles have no room.
+    Flood,
+    /// One large write that shows how many bytes a crowded drive could take.
+    Probe,
     /// Writing journalled batches to their logs' own files, which lets the journal reuse its space.
     WriteBack,
     /// Writing the records that a follower lacks, although they are committed.
@@ -26,7 +30,7 @@ pub enum Work {
 }
 
 /// A transfer of this size keeps a drive busy, and delays other operations little.
-pub(super) const PIECE_BYTES: usize = 256 << 10;
+pub const PIECE_BYTES: usize = 256 << 10;
 /// The longest pause after a step that computes. A longer step has waited for the drive, and the drive has its own shares.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// A read that was queued for longer has met a stall, which must not stop the scrubber for long.
@@ -38,15 +42,16 @@ impl Work {
     /// Classes that wait for the same drive get its bytes in the ratio of their weights.
     pub(super) const fn weight(self) -> usize {
         match self {
-            Work::WriteBack => 16,
+            Work::WriteBack | Work::Probe => 16,
             Work::CatchUp | Work::CatchUpRead => 8,
+            Work::Flood => 6,
             Work::Repair => 4,
             Work::Backlog | Work::Upload | Work::NewJournal | Work::Save => 2,
             Work::Compaction | Work::Scrub => 1,
         }
     }
 
-    /// How much the class may add to the time that an operation takes without background work. Producers that fill the
+    /// How much the class may add to the time that an operation takes without background work. Flush cycles that fill the
     /// drive cause nearly all of that time, so they leave half of the drive to a replica, and a quarter to other work.
     pub(super) fn added_time(self, time: Duration) -> Duration {
         if matches!(self, Work::CatchUp | Work::CatchUpRead) { time } else { time / 3 }
@@ -54,7 +59,7 @@ impl Work {
 
     /// Whether the holder of a claim can make do with fewer bytes than it has asked for, down to [`PIECE_BYTES`].
     pub(super) fn is_divisible(self) -> bool {
-        self == Work::CatchUp
+        matches!(self, Work::Flood | Work::CatchUp)
     }
 
     /// The pause after a step that has taken this long. Classes whose steps mostly compute get a part of the processor:

@@ -47,6 +47,11 @@ impl Log {
         let has_space = self.flush.files_end_offset() >= active.base_offset && active.bytes <= file.allocated_end.get();
         (self.needs_flush() && has_place && has_space).then(|| (active.bytes - self.next_share_position()) as usize)
     }
+    /// The bytes of the active segment that the journal has, and its file lacks. A write to that file includes them.
+    #[inline]
+    pub fn journal_only_bytes(&self) -> usize {
+        self.next_share_position().saturating_sub(self.segments.active().flushed_bytes) as usize
+    }
     /// The size of the batch that was appended last, or 0 if the log has got none since it was opened.
     pub fn last_batch_bytes(&self) -> usize {
         self.tail.last_batch_bytes

@@ -224,8 +224,12 @@ impl Cluster {
         pending.take().expect("the work ends in time")
     }
 
+    pub(crate) fn begin<T: 'static>(&self, work: impl AsyncFnOnce(Console) -> T + 'static) -> Pending<T> {
+        self.console.begin(work)
+    }
+
     pub(crate) fn run<T: 'static>(&mut self, work: impl AsyncFnOnce(Console) -> T + 'static) -> T {
-        let pending = self.console.begin(work);
+        let pending = self.begin(work);
         self.finish(pending)
     }
 

@@ -10,8 +10,8 @@ pub struct JournalBounds {
     pub file_cost_bytes: usize,
     /// Writing this much twice takes about as long as the commit of the file system's journal that the files share.
     pub commit_cost_bytes: usize,
-    /// Where commits are cheap, batches from this size on go to their own files, unless `log.write.once.min.bytes` is
-    /// set. Smaller ones would save few bytes, and cost more wake-ups.
+    /// Where commits are cheap or the drive is crowded, batches from this size on go to their own files, unless
+    /// `log.write.once.min.bytes` is set. Smaller ones would save few bytes, and cost more wake-ups.
     pub write_once_bytes: usize,
     /// Size of each of the journal's two files. Whenever one is full, every log must write the data that it has in that
     /// file to its own segments. The contents are also held in memory, and the next start after a crash reads them.
@@ -37,7 +37,7 @@ impl Default for JournalBounds {
             writes_min: 64,
             file_cost_bytes: 32 << 10,
             commit_cost_bytes: 128 << 10,
-            write_once_bytes: 24 << 10,
+            write_once_bytes: 12 << 10,
             file_bytes: JournalBounds::FILE_BYTES_MAX as u64,
             reused_bytes_min: 256 << 10,
         }

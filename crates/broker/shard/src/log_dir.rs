@@ -11,6 +11,7 @@ mod journal;
 mod no_space;
 mod not_opened;
 mod planner;
+mod probe;
 mod processor;
 mod reads;
 mod recovery;
@@ -43,7 +44,7 @@ use super::outbox::Outbox;
 pub(crate) use cycles::FlushCycles;
 pub(super) use journal::JournalBudget;
 pub(crate) use not_opened::NotOpened;
-pub(super) use planner::{Dirty, Route};
+pub(super) use planner::{Dirty, Lane, Planner, Route};
 pub(crate) use processor::Step;
 
 /// How long to wait until another shard has given up the directory of a deleted topic's partition, and how often to
@@ -68,7 +69,7 @@ pub struct LogDir {
     pub(super) barrier: Barrier,
     pub(super) reuse: Rc<Reuse>,
     pub(crate) cycles: FlushCycles,
-    pub(super) planner: RefCell<planner::Planner>,
+    pub(super) planner: RefCell<Planner>,
     pub(super) recovery: recovery::Recovery,
     /// Followers that have deleted records, and whose leaders must be told after the next checkpoint.
     pub(super) trimmed: Outbox<PartitionId>,
@@ -78,8 +79,8 @@ pub struct LogDir {
     emptying: Mutex<()>,
     /// Beats when a group of logs has written back.
     written_back: Pulse,
-    /// Notified when the planner has logs for a group of copies.
-    pub(super) copies_waiting: Notify,
+    /// For each [`Lane`]: notified when the planner has logs that wait for their turns.
+    pub(super) turns_waiting: [Notify; 2],
     slices: processor::Slices,
     /// The number of read-aheads in progress.
     pub(super) reads_ahead: Cell<usize>,
@@ -124,14 +125,14 @@ impl LogDir {
             barrier: barrier.clone().unwrap_or_default(),
             reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
             cycles: FlushCycles::new(cx.rt.clone(), drive.clone()),
-            planner: RefCell::new(planner::Planner::new(cx.config.journal, write_once_bytes)),
+            planner: RefCell::new(Planner::new(cx.config.journal, write_once_bytes)),
             recovery: recovery::Recovery::new(checkpoints, epochs, changes),
             trimmed: Outbox::default(),
             journal: RefCell::default(),
             journal_budget,
             emptying: Mutex::default(),
             written_back: Pulse::default(),
-            copies_waiting: Notify::default(),
+            turns_waiting: Default::default(),
             slices: processor::Slices::new(),
             reads_ahead: Cell::new(0),
             awaiting_space: Default::default(),
@@ -170,6 +171,10 @@ impl LogDir {
         }
         self.failure.get_or_init(|| reason.to_string());
         self.failed.raise();
+    }
+
+    pub(super) fn on_flush_failed(&self, error: &DiskError) {
+        self.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
     }
 
     /// A write has failed. If the device is to blame, a directory without the metadata fails as a whole: its idle

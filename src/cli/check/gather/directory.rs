@@ -41,8 +41,18 @@ pub(super) fn gather(path: &Path, process: &ProcessConfig) -> Directory {
 
 /// The entries of a data directory that a broker writes to. Others, such as `lost+found`, may belong to anybody.
 fn entries(path: &Path) -> Vec<PathBuf> {
-    let names =
-        [".lock", "barrier", "checkpoints", "ends", "epochs", "journal", "journal-reserve", "metadata", "partitions"];
+    let names = [
+        ".lock",
+        "barrier",
+        "checkpoints",
+        "ends",
+        "epochs",
+        "journal",
+        "journal-reserve",
+        "metadata",
+        "partitions",
+        "probe",
+    ];
     names.iter().map(|name| path.join(name)).filter(|entry| entry.exists()).collect()
 }
 

@@ -1,6 +1,9 @@
-//! Tests of what the brokers ask of their drives: a follower's copying, and the bytes that are written for a record.
+//! Tests of what the brokers ask of their drives: a follower's copying, a flood, and the bytes that are written for a record.
 
-use crate::script::{ALL, Cluster, LEADER};
+use records::batch::{BatchBuilder, NewRecord};
+
+use crate::client::rpc::{self, PRODUCE_VERSION};
+use crate::script::{ALL, Cluster, LEADER, TOPIC};
 use crate::world::{Crash, MS, SECOND};
 
 const PARTITIONS: i32 = 17;
@@ -65,6 +68,45 @@ fn a_follower_that_stops_while_it_copies_writes_what_it_has_received() {
     cluster.start(3);
     cluster.until("broker 3 is in sync", |it| is_in_sync(it));
     (0..PARTITIONS).for_each(|partition| cluster.until_equal(partition));
+}
+
+#[test]
+fn a_flood_fills_the_drives_and_makes_only_its_own_clients_wait() {
+    const BYTES_PER_SECOND: u64 = 2 << 20;
+    const VALUE_BYTES: usize = 100_000;
+    /// Their requests would keep a drive busy for longer than a follower may lag.
+    const CLIENTS: i32 = 250;
+    let mut cluster = Cluster::ready(1, &[2, 2, 2]);
+    cluster.create_topic(PARTITIONS, &[1, 2, 3], &[]);
+    (0..PARTITIONS).for_each(|partition| _ = cluster.produce(1, partition, b"first", ALL).expect("all are up"));
+    (1..=3).for_each(|broker| cluster.disk(broker).set_queue_ns_per_kib(SECOND * 1024 / BYTES_PER_SECOND));
+    let epochs =
+        |it: &Cluster| Vec::from_iter((0..PARTITIONS).map(|partition| it.partition(partition).partition_epoch));
+    let (before, begun_ns, mut waits_ns) = (epochs(&cluster), cluster.now_ns(), Vec::new());
+    let flood = (0..CLIENTS).map(|client| {
+        cluster.begin(async move |console| {
+            let batch = BatchBuilder::new(console.rt.wall_ms()).with(NewRecord::value(&vec![0; VALUE_BYTES]));
+            let request =
+                rpc::produce(TOPIC, 1 + client % (PARTITIONS - 1), batch.build(), ALL).with_timeout_ms(30_000);
+            let mut wire = console.connect(1).await.expect("it listens");
+            rpc::produced(wire.ask(&request, PRODUCE_VERSION).await.expect("it answers"))
+                .expect("it has one")
+                .error_code
+        })
+    });
+    let flood = Vec::from_iter(flood);
+    while !flood.iter().all(|answer| answer.is_done()) {
+        let sent_ns = cluster.now_ns();
+        cluster.produce(1, QUIET, b"live", ALL).expect("all are in sync");
+        waits_ns.push(cluster.now_ns() - sent_ns);
+        cluster.pass(200 * MS);
+    }
+    let stored = (CLIENTS as u64 * VALUE_BYTES as u64 * SECOND / (cluster.now_ns() - begun_ns)) as f64;
+    assert!(stored > 0.85 * BYTES_PER_SECOND as f64, "{stored} bytes a second");
+    assert!(flood.into_iter().all(|answer| answer.take() == Some(0)));
+    assert_eq!(epochs(&cluster), before, "no leader and no ISR has changed");
+    waits_ns.sort_unstable();
+    assert!(waits_ns[waits_ns.len() / 2] < 400 * MS, "{waits_ns:?}");
 }
 
 #[test]

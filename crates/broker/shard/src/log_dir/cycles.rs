@@ -131,6 +131,10 @@ impl FlushCycles {
         self.wake();
     }
 
+    pub(super) fn on_flood_written(&self, now: Monotonic) {
+        self.timing.borrow_mut().on_flood_written(now);
+    }
+
     pub(crate) fn on_produce(&self) {
         if self.timing.borrow_mut().on_produce() {
             self.all_arrived.notify();

@@ -108,7 +108,10 @@ impl LogDir {
         let Stage::Made(journal) = &mut self.journal.borrow_mut().stage else { unreachable!("it was begun just now") };
         let lease = entry.lease().clone();
         let plan = journal.end(entry);
-        self.planner.borrow_mut().write_backs.on_entry(plan.bytes());
+        self.planner
+            .borrow_mut()
+            .write_backs
+            .on_entry(plan.bytes(), journal.is_nearly_full() && journal.awaited().is_some());
         Some((plan, lease))
     }
 

@@ -114,7 +114,7 @@ impl LogDir {
             Work::Scrub => &self.cx.metrics.paused_scrub,
             Work::Repair => &self.cx.metrics.paused_repair,
             Work::Upload => &self.cx.metrics.paused_upload,
-            Work::WriteBack | Work::CatchUp | Work::NewJournal | Work::Save => {
+            Work::Flood | Work::Probe | Work::WriteBack | Work::CatchUp | Work::NewJournal | Work::Save => {
                 unreachable!("{work:?} waits only for the drive")
             }
         };

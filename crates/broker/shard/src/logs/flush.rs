@@ -5,7 +5,7 @@
 //! *Not here*: when a cycle begins (`log_dir::cycles`), what is written where (`log_dir::planner`).
 //! *Why* the flush is not linked to its writes in the ring: that is no faster.
 
-mod copy;
+mod turns;
 mod write_back;
 
 use std::rc::Rc;
@@ -13,17 +13,18 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 use futures_util::future::join;
-use model::PartitionId;
+use model::{Monotonic, PartitionId};
 use replication::{AckError, Effects};
 use runtime::local::Pass;
 use storage::disk::{DiskError, DiskErrorReason};
+use storage::drive::{PIECE_BYTES, Room};
 use storage::epoch_journal::EpochLsn;
 use storage::flush_cycle::{self, CycleOutcome, Written};
 use storage::journal::{EntryPlan, Lease};
 use storage::log::{FlushPlan, JournalledEnd, LogOutcome};
 
 use super::Logs;
-use crate::log_dir::{Dirty, LogDir, Route};
+use crate::log_dir::{Dirty, Lane, LogDir, Route};
 use crate::replicas::LocalReplica;
 
 #[derive(Default)]
@@ -50,7 +51,9 @@ impl Logs {
     /// Begins the flush cycles of a directory for as long as the shard lives.
     pub(crate) async fn run_flush_cycles(self: Rc<Self>, dir: Rc<LogDir>) {
         dir.planner.borrow_mut().limit_files(self.replicas.log_memory.open_files_max() / self.dirs.all().len());
-        self.cx.rt.spawn(self.clone().run_copies(dir.clone()));
+        for lane in [Lane::Flood, Lane::Copies] {
+            self.cx.rt.spawn(self.clone().run_turns(dir.clone(), lane));
+        }
         let cycles = &dir.cycles;
         let mut due = None;
         loop {
@@ -59,7 +62,9 @@ impl Logs {
                 cycles.drain();
                 continue;
             }
-            let (cycle, plans, entry) = self.plan_cycle(&dir);
+            let now = self.cx.rt.now();
+            let room = dir.drive.room(now);
+            let (cycle, plans, entry) = self.plan_cycle(&dir, now, room);
             self.begin_deferred(&dir);
             let number = cycles.next_number();
             let is_any = cycle.logs() > 0;
@@ -69,7 +74,7 @@ impl Logs {
             if !plans.is_empty() {
                 cycles.drain();
             }
-            due = due.or_else(|| self.due_write_backs(&dir, cycle.journalled.iter().map(|(id, ..)| *id)));
+            due = due.or_else(|| self.due_write_backs(&dir, room, cycle.journalled.iter().map(|(id, ..)| *id)));
             if let Some(group) = due.take_if(|group| group.has_drive_budget()) {
                 self.begin_write_backs(&dir, group);
             }
@@ -84,7 +89,7 @@ impl Logs {
                 ));
             } else if let Some(group) = &due {
                 or(cycles.until_woken(), group.claim.admitted()).await;
-            } else if self.cx.is_stopping() && dir.writes_since().is_none() && dir.planner.borrow().copies.is_empty() {
+            } else if self.cx.is_stopping() && dir.writes_since().is_none() && !dir.planner.borrow().has_turns() {
                 return dir.all_flushed.notify();
             } else {
                 cycles.until_woken().await;
@@ -101,7 +106,10 @@ impl Logs {
         entry: Option<EntryPlan>,
         epochs: Option<EpochLsn>,
     ) {
+        let begun = self.cx.rt.now();
         let outcome = self.make_durable(&dir, &cycle, plans, entry, epochs).await;
+        let now = self.cx.rt.now();
+        dir.drive.on_durable(now, now.since(begun), outcome.bytes as usize);
         dir.cycles.until_oldest(number).await;
         debug_assert_eq!(dir.cycles.oldest_number(), number, "cycles end in the order in which they began");
         let waiting = self.replicas.produces.pending.calls_expecting_next_batch();
@@ -128,8 +136,8 @@ impl Logs {
         self.with_epochs(dir, cycle, epochs, durable).await
     }
 
-    /// Makes the writes of a group durable, which no producer waits for.
-    async fn write_in_background(&self, dir: &LogDir, plans: Vec<FlushPlan>) -> CycleOutcome {
+    /// Makes the writes of a group durable.
+    async fn write_group(&self, dir: &LogDir, plans: Vec<FlushPlan>) -> CycleOutcome {
         let begun = self.cx.rt.now();
         let written = flush_cycle::write(&dir.barrier, plans, None).await;
         self.flush(dir, written, self.cx.rt.now().since(begun)).await
@@ -137,13 +145,17 @@ impl Logs {
 
     /// Flushes what was written, and tells the planner what a commit costs.
     async fn flush(&self, dir: &LogDir, written: Written, write_time: Duration) -> CycleOutcome {
-        if !dir.barrier.commits_may_be_cheap || !written.needs_commit() {
+        if !dir.barrier.commits_may_be_cheap {
             return written.flush(&dir.barrier).await;
         }
         let begun = self.cx.rt.now();
+        dir.planner.borrow_mut().commits.writes.on_ended(begun, write_time);
+        if !written.needs_commit() {
+            return written.flush(&dir.barrier).await;
+        }
         let outcome = written.flush(&dir.barrier).await;
         let now = self.cx.rt.now();
-        dir.planner.borrow_mut().commits.on_flushed(now, outcome.bytes, write_time, now.since(begun));
+        dir.planner.borrow_mut().commits.flushes.on_ended(now, now.since(begun));
         outcome
     }
 
@@ -173,15 +185,14 @@ impl Logs {
         let (table, planner) = (&mut *self.replicas.table_mut(), &mut *dir.planner.borrow_mut());
         let (mut group, mut plans) = (FlushCycle::default(), Vec::new());
         while plans.is_empty() {
-            let ids =
-                planner.deferred_group(self.cx.rt.now(), |id| table.get(id).is_some_and(|it| !it.log.has_directory()));
+            let ids = planner.deferred.group(self.cx.rt.now());
             if ids.is_empty() {
                 return;
             }
             for id in ids {
                 let Some(replica) = table.get_mut(id).filter(|replica| dir.holds(replica)) else { continue };
                 replica.is_dirty = false;
-                let plan = replica.log.flush_plan(self.cx.monotonic_ms());
+                let plan = replica.log.flush_plan_within(PIECE_BYTES, self.cx.monotonic_ms());
                 plans.extend(group.add(replica, plan));
             }
             if plans.is_empty() {
@@ -200,7 +211,12 @@ impl Logs {
         });
     }
 
-    fn plan_cycle(&self, dir: &Rc<LogDir>) -> (FlushCycle, Vec<FlushPlan>, Option<EntryPlan>) {
+    fn plan_cycle(
+        &self,
+        dir: &Rc<LogDir>,
+        now: Monotonic,
+        room: Room,
+    ) -> (FlushCycle, Vec<FlushPlan>, Option<EntryPlan>) {
         let table = &mut *self.replicas.table_mut();
         let now_ms = self.cx.monotonic_ms();
         let (mut cycle, mut plans) = (FlushCycle::default(), Vec::new());
@@ -209,23 +225,24 @@ impl Logs {
         dirty.extend(ids.into_iter().filter_map(|id| {
             let replica = table.get(id).filter(|replica| dir.holds(replica))?;
             let (log, journal_bytes) = (&replica.log, replica.log.journal_bytes());
-            let is_committed = replica.has_only_committed() && log.needs_flush();
             Some(Dirty {
                 id,
-                journal_bytes,
+                bytes: journal_bytes.unwrap_or_else(|| log.unflushed_bytes()),
+                journal_only_bytes: journal_bytes.map_or(0, |_| log.journal_only_bytes()),
+                can_use_journal: journal_bytes.is_some(),
                 last_batch_bytes: log.last_batch_bytes(),
                 overwrites: log.overwrites(),
                 has_directory: log.has_directory(),
-                committed_bytes: is_committed.then(|| journal_bytes.unwrap_or_else(|| log.unflushed_bytes())),
+                is_committed: replica.has_only_committed() && log.needs_flush(),
             })
         }));
-        let small_writes = dir.planner.borrow().small_writes(&dirty);
+        let small_writes = dir.planner.borrow().small_writes(&dirty, room);
         let mut entry = dir.begin_entry(small_writes);
-        let routes = dir.planner.borrow_mut().cycle(self.cx.rt.now(), &dirty, entry.is_some());
+        let routes = dir.planner.borrow_mut().cycle(now, &dirty, room, entry.is_some());
         cycle.journalled.reserve(routes.iter().filter(|route| matches!(route, Route::Journal)).count());
         for (Dirty { id, .. }, route) in dirty.into_iter().zip(routes) {
             let Some(replica) = table.get_mut(id) else { continue };
-            replica.is_dirty = matches!(route, Route::NextCycle | Route::Deferred);
+            replica.is_dirty = matches!(route, Route::NextCycle | Route::Deferred | Route::Turn(Lane::Flood));
             match route {
                 Route::Journal => {
                     let share = entry.as_mut().and_then(|entry| replica.log.journal(id, entry, now_ms));
@@ -237,9 +254,9 @@ impl Logs {
                 }
                 Route::NextCycle => dir.cycles.add_dirty(id),
                 Route::Deferred => {}
-                Route::Copy => {
-                    replica.is_dirty = self.cx.config.injected.keep_copies_dirty.is_on();
-                    dir.copies_waiting.notify();
+                Route::Turn(lane) => {
+                    replica.is_dirty |= self.cx.config.injected.keep_copies_dirty.is_on();
+                    dir.turns_waiting[lane as usize].notify();
                 }
             }
         }
@@ -328,7 +345,7 @@ impl Logs {
 /// Tells the directory of a failed write to the journal. A failed flush makes the whole directory fail.
 fn report_disk_errors(dir: &LogDir, outcome: &CycleOutcome) {
     if let Some(error) = &outcome.flush_error {
-        dir.fail(format_args!("a flush failed, so later flushes cannot be trusted: {error}"));
+        dir.on_flush_failed(error);
     } else if let Err(error) = &outcome.entry {
         dir.on_write_failed(error);
     }

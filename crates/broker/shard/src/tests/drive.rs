@@ -1,5 +1,7 @@
 //! Tests how the flush cycles and the background work of many shards share one drive.
 
+mod flood;
+mod loaded_shard;
 mod machine;
 mod range;
 

@@ -32,10 +32,16 @@ fn amplification(rig: &Rig, batch_bytes: usize) -> f64 {
 }
 
 #[test]
-fn batches_of_32_kb_are_written_once_where_commits_are_cheap_and_smaller_ones_use_the_journal() {
+fn batches_of_16_kb_are_written_once_where_commits_are_cheap_and_smaller_ones_use_the_journal() {
     let rig = rig(true);
     assert!((1.0..1.2).contains(&amplification(&rig, 32_000)));
-    assert!(amplification(&rig, 16_000) > 2.0);
+    assert!((1.0..1.3).contains(&amplification(&rig, 16_000)));
+    assert!(amplification(&rig, 8_000) > 2.0);
+}
+
+#[test]
+fn a_clouds_volume_gets_them_once_too() {
+    assert!((1.0..1.3).contains(&amplification(&rig_with(true, 900_000), 16_000)));
 }
 
 #[test]
@@ -45,7 +51,7 @@ fn a_drive_with_a_volatile_cache_keeps_the_journal() {
 
 #[test]
 fn a_distant_drive_keeps_the_journal_even_if_its_flushes_return_at_once() {
-    assert!(amplification(&rig_with(true, 2_000_000), 32_000) > 2.0);
+    assert!(amplification(&rig_with(true, 6_000_000), 32_000) > 2.0);
 }
 
 #[test]

@@ -75,6 +75,11 @@ impl CycleTiming {
         self.delay_end = Some(now.after((time / 3).min(CYCLE_DELAY_MAX)));
     }
 
+    /// The shard has producers, although they may need no cycles.
+    pub(super) fn on_flood_written(&mut self, now: Monotonic) {
+        self.last_end = Some(now);
+    }
+
     /// Returns whether this was the last request that the next cycle waits for.
     pub(super) fn on_produce(&mut self) -> bool {
         let is_last = self.expected == 1;

@@ -1,13 +1,12 @@
-//! Keeps slow writes out of the flush cycles: the first write of a log, which creates its directory, and the writes for
-//! which a cycle has no room. They are written in small groups, beside the cycles.
+//! Keeps the first write of a log out of the flush cycles, because it creates the log's directory, which is slow. First
+//! writes are made in small groups, beside the cycles.
 //!
-//! *Invariants*: one group is in flight at a time, and no flush cycle waits for it. The work of a cycle and of a group is
-//! bounded, so their age shows whether the disk stalls, however many logs wait.
+//! *Invariants*: one group is in flight at a time, and no flush cycle waits for it. The work of a group is bounded,
+//! however many logs wait.
 //! *Not here*: the writing (`logs::flush`).
 //! *Why* topics take turns: the first record of a small topic must not wait for the thousands of logs of a large one.
 //!
-//! A group has 8 first writes, or 128 other ones, which is also the most that a cycle takes. Once a topic's logs have
-//! waited for 30 s, those that are still waiting refuse records with an error that clients retry.
+//! Once a topic's logs have waited for 30 s, those that are still waiting refuse records with an error that clients retry.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -36,18 +35,9 @@ impl Deferred {
     }
 
     /// The logs of the next group; none while one is in flight. The caller ends it with [`Deferred::on_written`].
-    pub(super) fn group(
-        &mut self,
-        now: Monotonic,
-        files_max: usize,
-        is_new: impl Fn(PartitionId) -> bool,
-    ) -> Vec<PartitionId> {
-        let (mut group, mut creations) = (Vec::new(), 0);
-        while self.begun.is_none() && group.len() < files_max && creations < CREATIONS_MAX {
-            let Some(id) = self.pop() else { break };
-            creations += usize::from(is_new(id));
-            group.push(id);
-        }
+    pub(crate) fn group(&mut self, now: Monotonic) -> Vec<PartitionId> {
+        let logs = if self.begun.is_none() { CREATIONS_MAX } else { 0 };
+        let group = Vec::from_iter(std::iter::from_fn(|| self.pop()).take(logs));
         self.begun = self.begun.or(group.first().map(|_| now));
         group
     }

@@ -5,21 +5,27 @@
 //! *Why* a credit: logs that grow alike are due at the same time. With the credit they write back one after the other,
 //! between flush cycles, and still faster than the journal fills.
 //!
-//! A log writes back when its file lacks 1 MiB, when it is quiet and its turn has come (`quiet`), or when the journal
-//! or maintenance waits for it. Busy logs write back at up to four times the rate at which the journal fills.
+//! A log writes back when its file lacks up to 1 MiB, when it is quiet and its turn has come (`quiet`), or when the journal
+//! or maintenance waits for it. Busy logs write back at one and a half times the rate at which the journal fills, so
+//! they free one of its files while two thirds of the other fill. A group is bounded in time, as a cycle is.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::{Monotonic, PartitionId};
+use storage::drive::{PIECE_BYTES, Room, Shortage};
 use storage::log::Unwritten;
 
 use super::quiet::{PostponementAllowance, QuietLog, QuietLogs};
 
-/// A write-back is due when the log's own file lacks this much. Each one costs a commit of the file system's journal,
-/// and delays the next flush by the time that its bytes take.
+/// A write-back is due when the log's own file lacks this much, or less on a narrow drive. Each one costs a commit of the
+/// file system's journal, and delays the next flush by the time that its bytes take.
 const DUE_BYTES: usize = 1 << 20;
-/// Each byte of the journal lets logs write back this many.
-const CREDIT_PER_BYTE: isize = 4;
+/// The same on a drive that is short of bytes. When it is crowded, busy logs leave the journal, and their producers wait
+/// for all that the files lack.
+pub(super) const SHORT_DUE_BYTES: usize = 64 << 10;
+/// Each byte of the journal lets logs write back this many while the journal is about to run out of room. Many small
+/// logs need that, because each writes whole blocks.
+const LATE_CREDIT_PER_BYTE: usize = 12;
 /// The credit of a group that was asked for, which must not depend on further entries.
 const REQUESTED_CREDIT_BYTES: isize = 256 << 10;
 /// The flush of each log of a group takes a thread of the kernel.
@@ -45,8 +51,8 @@ pub(crate) struct WriteBacks {
 }
 
 impl WriteBacks {
-    pub(crate) fn on_entry(&mut self, bytes: usize) {
-        self.credit_bytes += CREDIT_PER_BYTE * bytes as isize;
+    pub(crate) fn on_entry(&mut self, bytes: usize, is_late: bool) {
+        self.credit_bytes += if is_late { LATE_CREDIT_PER_BYTE * bytes } else { bytes + bytes / 2 } as isize;
     }
 
     /// Notes that the journal has records that the log's own files lack.
@@ -99,10 +105,10 @@ impl WriteBacks {
 
     /// The logs of the next group; none while one is in flight. Logs are due if they have enough to write, which is checked
     /// for those that have `grown` in this cycle; if they hold up the journal's next file, as some do with `is_awaited`;
-    /// or if they were asked. The caller ends the group with [`WriteBacks::on_written`].
+    /// or if they were asked. The group ends at the log that exceeds a quarter of a cycle's `room`.
     pub(crate) fn group(
         &mut self,
-        now: Monotonic,
+        room: Room,
         grown: impl Iterator<Item = PartitionId>,
         is_awaited: bool,
         unwritten: impl Fn(PartitionId) -> Unwritten,
@@ -115,9 +121,16 @@ impl WriteBacks {
             return group;
         }
         self.search(is_awaited, &unwritten);
-        let is_large = |log: Unwritten| log.bytes >= DUE_BYTES || log.is_pressing;
+        let bytes_max = room.cycle_bytes / 4;
+        let due_bytes = match room.shortage {
+            Some(Shortage::Operations) => DUE_BYTES,
+            Some(Shortage::Bytes) => SHORT_DUE_BYTES,
+            None => bytes_max.clamp(PIECE_BYTES, DUE_BYTES),
+        };
+        let is_large = |log: Unwritten| log.bytes >= due_bytes || log.is_pressing;
         let mut large = grown.filter(|id| is_large(unwritten(*id))).fuse();
-        while self.credit_bytes > 0 && group.len() < GROUP_LOGS_MAX {
+        let mut group_bytes = 0;
+        while self.credit_bytes > 0 && group.len() < GROUP_LOGS_MAX && group_bytes < bytes_max {
             let urgent = large
                 .next()
                 .or_else(|| self.requested_logs.pop_first())
@@ -126,11 +139,13 @@ impl WriteBacks {
             let log = unwritten(id);
             if log.can_write && !group.contains(&id) {
                 self.credit_bytes -= log.bytes as isize;
+                group_bytes += log.bytes;
                 group.push(id);
             }
         }
-        self.credit_bytes = self.credit_bytes.min(0);
-        self.in_flight_since = group.first().map(|_| now);
+        if group_bytes < bytes_max {
+            self.credit_bytes = self.credit_bytes.min(0);
+        }
         group
     }
 

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::Waker;
 
 use model::PartitionId;
-use storage::drive::{Claim, OPERATION_BYTES, Work};
+use storage::drive::{Claim, OPERATION_BYTES, Room, Work};
 
 use super::{FlushCycle, report_disk_errors};
 use crate::log_dir::LogDir;
@@ -29,10 +29,12 @@ impl DueWriteBacks {
 
 impl Logs {
     /// Chooses the next logs to write back, and queues them for the drive's budget. Returns `None` if no log is due, or
-    /// a group is in flight. `grown` names the logs that have added to the journal in this flush cycle.
+    /// a group is in flight. `grown` names the logs that have added to the journal in this flush cycle. The caller holds at most
+    /// one group at a time.
     pub(super) fn due_write_backs(
         &self,
         dir: &LogDir,
+        room: Room,
         grown: impl Iterator<Item = PartitionId>,
     ) -> Option<DueWriteBacks> {
         if self.must_skip_optional_work() {
@@ -48,14 +50,10 @@ impl Logs {
             let replica = table.get(id).filter(|replica| dir.holds(replica));
             replica.map(|replica| replica.log.unwritten(awaited.as_ref())).unwrap_or_default()
         };
-        let ids = write_backs.group(self.cx.rt.now(), grown, awaited.is_some(), unwritten);
+        let ids = write_backs.group(room, grown, awaited.is_some(), unwritten);
         if ids.is_empty() {
             return None;
         }
-        // Undo the mark that `group` has set: these write-backs are in flight only once the drive's budget admits them.
-        // No second group can be chosen meanwhile, because the flush loop does not call this function while it holds
-        // one.
-        write_backs.in_flight_since = None;
         let bytes = ids.iter().map(|id| unwritten(*id).bytes + OPERATION_BYTES).sum();
         Some(DueWriteBacks { ids, claim: dir.drive.claim(Work::WriteBack, bytes) })
     }
@@ -73,14 +71,16 @@ impl Logs {
             group.add(replica, plan)
         }));
         dir.planner.borrow_mut().write_backs.in_flight_since = Some(self.cx.rt.now());
+        let sizes = Vec::from_iter(group.written.iter().zip(&plans).map(|((id, _), plan)| (*id, plan.bytes())));
         let next_cycle = dir.cycles.next_number();
         let logs = self.clone();
         let dir = dir.clone();
         self.cx.rt.spawn(async move {
             dir.cycles.until_oldest(next_cycle).await;
-            let outcome = claim.run(logs.write_in_background(&dir, plans)).await;
+            let outcome = claim.run(logs.write_group(&dir, plans)).await;
             report_disk_errors(&dir, &outcome);
             logs.apply_cycle(&dir, group, outcome);
+            sizes.into_iter().for_each(|(id, bytes)| dir.planner.borrow_mut().on_written_back(id, bytes));
             dir.on_written_back();
         });
     }

@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Monotonic, ShardId};
@@ -36,27 +37,37 @@ impl Model {
 
 pub(super) struct Machine {
     rig: Rig,
-    drive: Rc<ModelDrive>,
+    pub(super) drive: Rc<ModelDrive>,
 }
 
-struct ModelDrive {
-    rt: Rt,
+pub(super) struct ModelDrive {
+    pub(super) rt: Rt,
+    pub(super) shared: Arc<Drive>,
     scheduler: DriveHandle,
-    model: Cell<Model>,
+    pub(super) model: Cell<Model>,
     busy_until: Cell<Monotonic>,
-    measured: RefCell<Measured>,
+    pub(super) measured: RefCell<Measured>,
 }
 
 /// What has happened during [`Machine::measure`].
 #[derive(Debug, Default)]
 pub(super) struct Measured {
     seconds: f64,
-    waits: Vec<Duration>,
-    cycle_bytes: usize,
+    pub(super) waits: Vec<Duration>,
+    pub(super) longest_flood_wait: Duration,
+    pub(super) cycle_bytes: usize,
+    pub(super) transferred_bytes: usize,
+    /// The longest time that an operation has waited for earlier ones.
+    pub(super) longest_queue: Duration,
     bytes_by_work: Vec<(Work, usize)>,
 }
 
 impl Measured {
+    fn on_submitted(&mut self, bytes: usize, queue: Duration) {
+        self.transferred_bytes += bytes;
+        self.longest_queue = self.longest_queue.max(queue);
+    }
+
     /// How long this share of the records have waited at most.
     pub(super) fn wait(&self, share: f64) -> Duration {
         self.waits[((self.waits.len() - 1) as f64 * share) as usize]
@@ -83,9 +94,13 @@ impl Machine {
     pub(super) fn new(model: Model, shards: usize) -> Machine {
         let rig = Rig::empty(1);
         let (rt, clock) = (rig.shard.cx.rt.clone(), rig.shard.cx.rt.clone());
-        let scheduler = DriveHandle::new(Drive::new(shards), ShardId(0), move || clock.now());
+        let shared = Drive::new(shards);
+        let scheduler = DriveHandle::new(shared.clone(), ShardId(0), move || clock.now());
         let (busy_until, measured) = (Cell::new(rt.now()), RefCell::default());
-        Machine { rig, drive: Rc::new(ModelDrive { rt, scheduler, model: Cell::new(model), busy_until, measured }) }
+        Machine {
+            rig,
+            drive: Rc::new(ModelDrive { rt, shared, scheduler, model: Cell::new(model), busy_until, measured }),
+        }
     }
 
     pub(super) fn become_like(&self, model: Model) {
@@ -164,8 +179,9 @@ impl Machine {
 }
 
 impl ModelDrive {
-    async fn transfer(&self, bytes: usize) {
+    pub(super) async fn transfer(&self, bytes: usize) {
         let model = self.model.get();
+        self.measured.borrow_mut().on_submitted(bytes, self.busy_until.get().since(self.rt.now()));
         self.busy_until.update(|until| until.max(self.rt.now()).after(model.busy_time(bytes)));
         self.rt.sleep_until(self.busy_until.get().after(model.latency)).await;
     }
@@ -177,6 +193,7 @@ impl ModelDrive {
             false => self.transfer(bytes).await,
         }
         self.scheduler.on_cycle_written(self.rt.now(), self.rt.now().since(begun), bytes);
+        self.scheduler.on_durable(self.rt.now(), self.rt.now().since(begun), bytes);
         self.measured.borrow_mut().cycle_bytes += bytes;
     }
 

@@ -14,14 +14,14 @@ const READERS: usize = 32;
 /// What a follower's shard asks for.
 const COPY_BYTES: usize = 2 << 20;
 
-const fn drive(operations_per_second: f64, bytes_per_second: f64, latency_us: u64) -> Model {
+pub(super) const fn drive(operations_per_second: f64, bytes_per_second: f64, latency_us: u64) -> Model {
     Model { operations_per_second, bytes_per_second, latency: Duration::from_micros(latency_us), caches_cycles: false }
 }
 
-const LOCAL_SSD: Model = drive(5e5, 1e9, 20);
-const CLOUD_VOLUME: Model = drive(3e3, 125e6, 500);
-const NARROW: Model = drive(UNLIMITED, 25e6, 200);
-const HARD_DISK: Model = drive(150.0, 150e6, 1_000);
+pub(super) const LOCAL_SSD: Model = drive(5e5, 1e9, 20);
+pub(super) const CLOUD_VOLUME: Model = drive(3e3, 125e6, 500);
+pub(super) const NARROW: Model = drive(UNLIMITED, 25e6, 200);
+pub(super) const HARD_DISK: Model = drive(150.0, 150e6, 1_000);
 const DISTANT: Model = drive(UNLIMITED, 400e6, 8_000);
 const WITHOUT_QUEUE: Model = drive(UNLIMITED, UNLIMITED, 20_000);
 const DRIVES: [Model; 7] =
@@ -91,6 +91,16 @@ fn a_replica_that_catches_up_gets_half_of_the_drive_and_at_most_doubles_the_wait
         assert!(wait <= allowed, "{wait:?} with {shards} shards on {model:?}");
         assert!(share >= 0.5 * share_left(model, shards), "{share} with {shards} shards on {model:?}");
     }
+}
+
+#[test]
+fn readers_keep_only_a_few_pages_in_flight_on_a_quick_drive() {
+    let model = drive(UNLIMITED, 800e6, 100);
+    let machine = Machine::new(model, 4);
+    machine.add_producers(4);
+    machine.add_work(Work::Backlog, READERS, PAGE_BYTES);
+    let queue = settled(&machine, model).longest_queue;
+    assert!(queue <= 4 * model.busy_time(PAGE_BYTES), "{queue:?}");
 }
 
 #[test]

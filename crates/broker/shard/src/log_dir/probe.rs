@@ -1,0 +1,44 @@
+//! Reports a flood's writes to the drive's scheduler, and probes the drive when the scheduler asks for that.
+//!
+//! *Invariants*: the probe's file loses its name before it gets any bytes.
+//! *Not here*: what a probe is for (`storage::drive`).
+
+use std::rc::Rc;
+
+use model::Monotonic;
+use storage::disk::{DiskError, DiskErrorReason, IoBuffer, OpenMode};
+use storage::drive::Work;
+
+use super::LogDir;
+
+impl LogDir {
+    pub(crate) fn on_flood_written(self: &Rc<Self>, begun: Monotonic, bytes: usize) {
+        let now = self.cx.rt.now();
+        self.drive.on_durable(now, now.since(begun), bytes);
+        self.cycles.on_flood_written(now);
+        let Some(bytes) = self.drive.take_due_probe_bytes().filter(|_| !self.cx.is_stopping()) else { return };
+        let dir = self.clone();
+        self.cx.rt.spawn(async move {
+            if let Err(error) = dir.probe(bytes).await {
+                tracing::debug!("cannot probe the drive: {error}");
+            }
+        });
+    }
+
+    async fn probe(&self, bytes: usize) -> Result<(), DiskError> {
+        let path = self.path().join("probe");
+        let file = match self.disk.open(&path, OpenMode::Write).await {
+            Err(error) if error.reason == DiskErrorReason::NotFound => {
+                self.disk.open(&path, OpenMode::CreateNew).await?
+            }
+            left_by_a_crash => left_by_a_crash?,
+        };
+        self.disk.remove(&path).await?;
+        file.allocate(0..bytes as u64).await?;
+        let write = async {
+            file.write_at(IoBuffer::zeroed(bytes).into(), 0).await?;
+            file.flush().await.inspect_err(|error| self.on_flush_failed(error))
+        };
+        self.drive.claim(Work::Probe, bytes).run(write).await
+    }
+}
