@@ -3,8 +3,10 @@
 //! Invariants: a cause is named only if measurements show it. A missing measurement is never evidence.
 //! Map: `observer` reads the counters of the brokers (`brokers`) and of this process (`generator`) during the run. The
 //!   differences between the readings are the `facts`, from which `judge` makes the [`Verdict`] without any I/O.
+//!   `changes` counts the changes of leaders and ISRs.
 
 mod brokers;
+mod changes;
 mod facts;
 mod generator;
 mod judge;
@@ -12,6 +14,7 @@ mod observer;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use changes::Changes;
 pub(crate) use observer::{Observer, StoppedObserver};
 
 /// The kind of resource or setting that has limited a run.

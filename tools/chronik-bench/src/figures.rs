@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::audit::Audit;
-use crate::bottleneck::Verdict;
+use crate::bottleneck::{Changes, Verdict};
 use crate::traffic::{BacklogFigures, Traffic};
 pub(crate) use latency::Latency;
 pub(crate) use recorder::{Counts, Recorder, SharedRecorder, merged};
@@ -88,6 +88,8 @@ pub(crate) struct Figures {
     pub backlog: Option<BacklogFigures>,
     /// Result of the audit, if there was one.
     pub audit: Option<Audit>,
+    /// The changes of leaders and ISRs. `None` if the partitions have one replica, or no broker has described them.
+    pub changes: Option<Changes>,
     /// The verdict on what limited the run, as far as the measurements show.
     pub bottleneck: Option<Verdict>,
     pub histograms: Histograms,

@@ -4,9 +4,11 @@
 //! Invariants: pure, the caller passes the time. Latency counts from the due time that is returned here.
 //! Not here: sending (`client`), measuring (`figures`).
 
+mod backlog;
 mod closed;
 mod open;
 
+use backlog::BacklogLimit;
 pub(crate) use closed::Closed;
 pub(crate) use open::Open;
 
@@ -63,7 +65,10 @@ impl Load {
     pub(crate) fn new(options: &Options, window: Window, thread: u32) -> Self {
         let records = options.records.map_or(u64::MAX, |records| share_of_thread(records, thread, options.threads));
         match options.rate() {
-            Some(rate) => Self::Open(Open::new(rate, thread, options.threads, window, records)),
+            Some(rate) => {
+                let open = Open::new(rate, thread, options.threads, window, records);
+                Self::Open(if options.produces() { open.within(BacklogLimit::new(options)) } else { open })
+            }
             None => {
                 let concurrency = share_of_thread(options.concurrency(), thread, options.threads).max(1);
                 Self::Closed(Closed::new(concurrency, window, records))
@@ -76,6 +81,7 @@ impl Load {
     pub(crate) fn step(&mut self, now_ns: u64, outstanding: u64, records: u64) -> Step {
         match self {
             Self::Closed(closed) => closed.step(now_ns, outstanding, records),
+            Self::Open(open) if open.has_full_backlog(now_ns, outstanding) => Step::AwaitAnswer,
             Self::Open(open) => open.step(now_ns, records),
         }
     }

@@ -93,7 +93,7 @@ pub(crate) fn count_brokers(options: &Options) -> Result<usize> {
     Ok(metadata(&mut bootstrap(options)?, &[], false).map_err(|error| explain(error, options))?.brokers.len())
 }
 
-fn metadata(wire: &mut Wire, names: &[String], auto_create: bool) -> Result<MetadataResponse> {
+pub(crate) fn metadata(wire: &mut Wire, names: &[String], auto_create: bool) -> Result<MetadataResponse> {
     let topics = names.iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name)))).collect();
     let request = MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(auto_create);
     wire.call(&request, METADATA_VERSION_MAX)

@@ -19,9 +19,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// of these cycles, so that time is multiplied by this number.
 const FLUSH_CYCLES_IN_FLIGHT_MAX: f64 = 4.0;
 
+pub(super) fn greet(address: &str, login: &Settings) -> Result<Wire, UnmeasuredReason> {
+    Wire::greet_within(address, RESPONSE_TIMEOUT, CLIENT_ID, login).map_err(|_| UnmeasuredReason::NoAnswer)
+}
+
+/// Connects to a broker that may have counters.
 pub(super) fn connect(address: &str, login: &Settings) -> Result<Wire, UnmeasuredReason> {
-    let wire =
-        Wire::greet_within(address, RESPONSE_TIMEOUT, CLIENT_ID, login).map_err(|_| UnmeasuredReason::NoAnswer)?;
+    let wire = greet(address, login)?;
     wire.versions().contains_key(&(ApiKey::DescribeCluster as i16)).then_some(wire).ok_or(UnmeasuredReason::Unsupported)
 }
 
@@ -100,6 +104,9 @@ fn compute_load(broker_id: i32, first: &Counters, last: &Counters) -> Option<Bro
         produce: summarize_latency(&last.stages.produce.since(&first.stages.produce)),
         held_requests: held_requests_by_shard.fold(0.0, f64::max),
         flush: summarize_latency(&cycles),
+        flushing_share: shards()
+            .map(|(before, after)| growth_ratio(before.flushing_ns, after.flushing_ns, elapsed_ns))
+            .sum(),
         drive_p99_ms: time_weighted_p99_ms(&cycles, processor_wait_ms),
         followers: followers.collect(),
         link_troubles: last.link_troubles.clone(),
@@ -147,7 +154,8 @@ mod tests {
             shards: vec![Shard { waiting_ns: Some(0), ..Shard::default() }],
             ..Counters::default()
         };
-        let shards = vec![Shard { waiting_ns, flushed_bytes: 50_000_000, ..Shard::default() }];
+        let shards =
+            vec![Shard { waiting_ns, flushed_bytes: 50_000_000, flushing_ns: 9_500_000_000, ..Shard::default() }];
         let mut last = Counters { clock_ns: 10_000_000_000, shards, ..first.clone() };
         last.stages.flush = Times {
             count: 9_001,
@@ -163,7 +171,7 @@ mod tests {
             let [first, last] = readings(Some(waiting_ns));
             let broker = load_between(1, &first, &last).unwrap();
             assert_eq!([broker.flush.p99_ms, broker.drive_p99_ms], [500.0, p99_ms]);
-            assert_eq!(broker.flushed_mb_per_s, 5.0);
+            assert_eq!([broker.flushed_mb_per_s, broker.flushing_share], [5.0, 0.95]);
         }
     }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Changes;
 use crate::figures::Figures;
 use crate::options::{Acks, Mode, Options};
 
@@ -37,6 +38,8 @@ pub(super) struct ClientMeasurements {
     pub outcome: RunOutcome,
     /// The number of records that failed.
     pub failed: u64,
+    #[cfg_attr(test, serde(default))]
+    pub changes: Changes,
     pub latency: LatencySummary,
     /// The time until a record was acknowledged. It is zero in the modes without producers, and with acks=0.
     pub ack: LatencySummary,
@@ -144,6 +147,9 @@ pub(super) struct BrokerLoad {
     pub held_requests: f64,
     /// How long a flush cycle took.
     pub flush: LatencySummary,
+    /// The share of time in which a shard had a flush cycle in flight, summed over the shards. It can exceed 1.
+    #[cfg_attr(test, serde(default))]
+    pub flushing_share: f64,
     /// The p99 of the flush cycles that can be blamed on the drive. It is computed like `flush.p99_ms`, but also leaves
     /// out as many of the slowest cycles as the shards' waits for a processor can account for.
     pub drive_p99_ms: f64,
@@ -222,6 +228,7 @@ impl ClientMeasurements {
         Self {
             outcome,
             failed: figures.failed,
+            changes: figures.changes.unwrap_or_default(),
             latency,
             ack: if is_acknowledged { ack } else { LatencySummary::default() },
             longest_wait_share: figures.max_ms.unwrap_or(0.0) / 1e3 / figures.elapsed_s.max(1e-3),

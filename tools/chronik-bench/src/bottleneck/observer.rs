@@ -11,11 +11,12 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 use super::facts::{BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, UnmeasuredReason};
-use super::{brokers, generator, judge};
+use super::{Changes, brokers, changes, generator, judge};
 use crate::clock::now_ns;
 use crate::figures::Figures;
 use crate::load::Window;
 use crate::options::Options;
+use crate::topic::Topics;
 
 /// The shortest time between two readings of the counters. The kernel counts idle time in coarse ticks, so the usage
 /// over a shorter time would be imprecise.
@@ -32,18 +33,20 @@ type PendingUsage<T> = Receiver<Result<T, UnmeasuredReason>>;
 pub(crate) struct Observer {
     generator: ObserverThread<ProcessUsage>,
     brokers: BTreeMap<i32, ObserverThread<BrokerLoad>>,
+    /// Nothing is ever sent: the thread that counts the changes stops when this sender is dropped.
+    stop_changes_on_drop: Sender<Infallible>,
+    changes: Receiver<Changes>,
 }
 
 impl Observer {
-    /// Starts the threads that take readings during `window`, and does not wait for them. `addresses` has the
-    /// `host:port` of each broker, by id.
-    pub(crate) fn start(options: &Options, addresses: &BTreeMap<i32, String>, window: Window) -> Self {
+    /// Starts the threads that take readings during `window`, and does not wait for them.
+    pub(crate) fn start(options: &Options, topics: &Topics, window: Window) -> Self {
         let generator = ObserverThread::start(window, |schedule| {
             let [first, last] = schedule
                 .first_and_last_reading(|| generator::read_cpu_counters().ok_or(UnmeasuredReason::CountersMissing))?;
             Ok(generator::usage_between(&first, &last))
         });
-        let brokers = addresses.clone().into_iter().map(|(id, address)| {
+        let brokers = topics.brokers.clone().into_iter().map(|(id, address)| {
             let login = options.login();
             let watch = ObserverThread::start(window, move |schedule| {
                 let mut wire = brokers::connect(&address, &login)?;
@@ -58,13 +61,16 @@ impl Observer {
             });
             (id, watch)
         });
-        Self { generator, brokers: brokers.collect() }
+        let (stop_changes_on_drop, stop_signal) = channel::<Infallible>();
+        let changes = changes::watch(options, topics, move |time| sleep_unless_stopped(&stop_signal, time));
+        Self { generator, brokers: brokers.collect(), stop_changes_on_drop, changes }
     }
 
     /// Stops the readings. Call this as soon as the load has ended, so that they include no idle time.
     pub(crate) fn stop(self) -> StoppedObserver {
+        drop(self.stop_changes_on_drop);
         let brokers = self.brokers.into_iter().map(|(id, watch)| (id, watch.stop()));
-        StoppedObserver { generator: self.generator.stop(), brokers: brokers.collect() }
+        StoppedObserver { generator: self.generator.stop(), brokers: brokers.collect(), changes: self.changes }
     }
 }
 
@@ -72,12 +78,15 @@ impl Observer {
 pub(crate) struct StoppedObserver {
     generator: PendingUsage<ProcessUsage>,
     brokers: BTreeMap<i32, PendingUsage<BrokerLoad>>,
+    changes: Receiver<Changes>,
 }
 
 impl StoppedObserver {
-    /// Returns `figures` with the verdict on the bottleneck added. All other figures must already be filled in.
+    /// Returns `figures` with the changes and the verdict added. All other figures must already be filled in.
     pub(crate) fn add_verdict(self, options: &Options, figures: Figures) -> Figures {
         let deadline = Instant::now() + LAST_READING_TIMEOUT;
+        let next_count = || self.changes.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok();
+        let figures = Figures { changes: std::iter::from_fn(next_count).last(), ..figures };
         let mut facts = RunMeasurements {
             run: ClientMeasurements::new(options, &figures),
             generator: await_usage(&self.generator, deadline).ok(),
@@ -148,9 +157,13 @@ impl ReadingSchedule {
 
     /// Sleeps until `due_ns`. Returns false if the run ends first.
     fn sleep_until(&self, due_ns: u64) -> bool {
-        let time = Duration::from_nanos(due_ns.saturating_sub(now_ns()));
-        self.stop_signal.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
+        sleep_unless_stopped(&self.stop_signal, Duration::from_nanos(due_ns.saturating_sub(now_ns())))
     }
+}
+
+/// Returns false if the run ends within `time`.
+fn sleep_unless_stopped(stop_signal: &Receiver<Infallible>, time: Duration) -> bool {
+    stop_signal.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
 }
 
 /// Returns when the next reading is due, or `None` if no more readings fit into the window.
@@ -178,9 +191,9 @@ mod tests {
     #[test]
     fn a_broker_that_never_answers_is_reported() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let addresses = [(7, listener.local_addr().unwrap().to_string())].into();
+        let topics = Topics { brokers: [(7, listener.local_addr().unwrap().to_string())].into(), ..Topics::default() };
         let options = Options::from_arguments(&["chronik-bench".to_owned()]).unwrap();
-        let observer = Observer::start(&options, &addresses, Window::new(&options, now_ns()));
+        let observer = Observer::start(&options, &topics, Window::new(&options, now_ns()));
         let verdict = observer.stop().add_verdict(&options, Figures::default()).bottleneck.unwrap();
         assert_eq!(verdict.cause, None);
         assert!(verdict.unknown[0].contains("broker 7: there was no answer"), "{verdict:?}");

@@ -1,4 +1,4 @@
-//! Open loop: records are sent on a fixed schedule, independent of the broker's answers.
+//! Open loop: records are sent on a fixed schedule, independent of the broker's answers unless those fall far behind.
 //!
 //! Invariants: the n-th record is due at start + n / rate, computed from n, so that rounding errors do not add up. A
 //!   late record keeps its due time. The schedule ends with the window; late records may still be sent for a bounded
@@ -6,7 +6,7 @@
 //! Why: latency counts from the due time, so a stall is charged to every record that had to wait (no coordinated
 //!   omission).
 
-use super::{Step, Window};
+use super::{BacklogLimit, Step, Window};
 
 /// How long after the window closes an overdue record may still be sent. Any records left then count as unsent.
 const LATE_NS_MAX: u64 = 1_000_000_000;
@@ -21,6 +21,7 @@ pub(crate) struct Open {
     window: Window,
     sent: u64,
     records_left: u64,
+    backlog_limit: Option<BacklogLimit>,
 }
 
 impl Open {
@@ -28,7 +29,27 @@ impl Open {
     /// that their records interleave. The schedule ends with the window, or after `records` measured records.
     pub(crate) fn new(records_per_s: f64, thread: u32, threads: u32, window: Window, records: u64) -> Self {
         let start_ns = window.start_ns + (f64::from(thread) * 1e9 / records_per_s) as u64;
-        Self { records_per_s: records_per_s / f64::from(threads), start_ns, window, sent: 0, records_left: records }
+        Self {
+            records_per_s: records_per_s / f64::from(threads),
+            start_ns,
+            window,
+            sent: 0,
+            records_left: records,
+            backlog_limit: None,
+        }
+    }
+
+    pub(super) fn within(self, limit: BacklogLimit) -> Self {
+        Self { backlog_limit: Some(limit), ..self }
+    }
+
+    /// Whether the next record must wait for an answer to one of the `outstanding` records. It keeps its due time.
+    pub(super) fn has_full_backlog(&self, now_ns: u64, outstanding: u64) -> bool {
+        let elapsed_s = now_ns.saturating_sub(self.start_ns).max(1) as f64 / 1e9;
+        let answered_per_s = self.sent.saturating_sub(outstanding) as f64 / elapsed_s;
+        let is_exceeded =
+            |limit: BacklogLimit| outstanding as f64 > limit.records_max(self.records_per_s, answered_per_s);
+        self.backlog_limit.is_some_and(is_exceeded) && !self.is_over(now_ns)
     }
 
     fn due_ns(&self) -> u64 {

@@ -39,6 +39,8 @@ fn add_figures(sum: &mut Figures, other: &Figures) {
         sum.elapsed_s = sum.messages as f64 / sum.msgs_per_s;
     }
     sum.client_cpu_s += other.client_cpu_s;
+    // The generators of one run see the same changes.
+    sum.changes = sum.changes.max(other.changes);
     sum.pauses.extend_from_slice(&other.pauses);
     sum.histograms.latency.add(&other.histograms.latency);
     sum.histograms.send_late.add(&other.histograms.send_late);

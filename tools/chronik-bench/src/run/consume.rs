@@ -29,7 +29,7 @@ pub(crate) fn run(plan: &Arc<Plan>) -> Result<Figures> {
     ensure!(readers.records_to_read > 0, "topic {} is empty: fill it with a produce run first", options.topic);
     let window = Window::new(options, now_ns());
     let recorders = readers.new_recorders(window);
-    let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
+    let observer = Observer::start(&plan.options, &plan.topics, window);
     let progress = ProgressLine::new(plan, window, recorders.clone());
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);

@@ -49,7 +49,7 @@ fn run_clients(
     let window = Window::new(&plan.options, now_ns());
     let acknowledged = Vec::from_iter(senders.iter().map(|_| SharedRecorder::new(window)));
     let received = receivers.map(|receivers| receivers.start_recording(window));
-    let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
+    let observer = Observer::start(&plan.options, &plan.topics, window);
     let is_load_over = AtomicBool::new(false);
     let (sent, backlog, client_cpu_s) = thread::scope(|scope| {
         let progress = ProgressLine::new(plan, window, received.unwrap_or(&acknowledged).to_vec()).start(scope);

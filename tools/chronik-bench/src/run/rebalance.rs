@@ -35,7 +35,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Figures> {
     }
     let window = Window::new(options, now_ns());
     let recorder = SharedRecorder::new(window);
-    let observer = Observer::start(&plan.options, &plan.topics.brokers, window);
+    let observer = Observer::start(&plan.options, &plan.topics, window);
     let progress = ProgressLine::new(plan, window, vec![recorder.clone()]);
     let (stopped_ns, client_cpu_s) = thread::scope(|scope| {
         let progress = progress.start(scope);

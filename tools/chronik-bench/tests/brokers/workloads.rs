@@ -146,6 +146,11 @@ fn java_like_clients_lose_and_repeat_nothing_when_a_broker_is_killed() {
     rig.cluster.brokers[1].kill_if_running();
     let run = &outcome(bench).unwrap()[0];
     assert_eq!([&run["latencies"], &run["audit"]["read"], &run["config"]["replication_factor"]], [2700, 900, 3]);
+    assert!(
+        ["leader_changes", "isr_changes"].iter().all(|it| run["changes"][it].as_u64() > Some(0)),
+        "{}",
+        run["changes"]
+    );
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::bottleneck::Cause::{AllProcessors, Drive, Follower, LoadGenerator, OneShard, Quota};
+use crate::bottleneck::Changes;
 use crate::bottleneck::facts::{ClientMeasurements, LatencySummary, ProcessUsage, ThreadUsage};
 
 /// For each recorded run: its name in `recorded.json`, the expected cause, and a part of the expected headline.
@@ -96,7 +97,7 @@ fn a_disturbed_run_and_a_kept_rate_have_no_cause() {
 #[test]
 fn a_second_explanation_withholds_the_name() {
     type Change = fn(&mut RunMeasurements);
-    let cases: [(&str, &str, Change); 18] = [
+    let cases: [(&str, &str, Change); 19] = [
         ("shard", "a backlog's reader", |it| it.run.reads_backlog = true),
         ("shard", "slow consumers", |it| it.run.outruns_consumers = true),
         ("window", "slow consumers", |it| it.run.outruns_consumers = true),
@@ -119,6 +120,7 @@ fn a_second_explanation_withholds_the_name() {
         ("follower", "acks=1", |it| it.run.awaits_followers = false),
         // Broker 2 is the leader.
         ("follower_drive", "out of sync", |it| it.brokers[1].under_replicated_partitions = 1),
+        ("follower_drive", "out of sync for a while", |it| it.run.changes.isr_changes = 2),
         ("follower_drive", "the leader's link", |it| {
             it.brokers[1].followers.values_mut().for_each(|lag| lag.typical_ms = 150.0);
         }),
@@ -138,6 +140,83 @@ fn under_overload_a_drive_counts_only_if_it_is_slow_and_the_queue_begins_there()
             it.brokers[0].held_requests = held_requests;
         });
         assert_eq!(verdict.cause, cause, "{verdict:#?}");
+    }
+}
+
+/// Three brokers get far more than they take. Their drives are always busy with flush cycles of `cycle_ms`, and a
+/// record takes `waits_ms` until the broker with that index has flushed it. The rest waits in the clients.
+fn overloaded(cycle_ms: f64, waits_ms: [f64; 3]) -> RunMeasurements {
+    let time = |typical_ms| LatencySummary { typical_ms, p99_ms: 1.5 * typical_ms };
+    let mut it = recorded("follower");
+    it.run = ClientMeasurements { requests_max: Some(80.0), ..recorded("drive_java").run };
+    for broker in &mut it.brokers {
+        broker.process = process(8, 2, 0);
+        (broker.flush, broker.drive_p99_ms, broker.flushing_share) = (time(cycle_ms), 1.5 * cycle_ms, 1.0);
+        broker.produce = time(waits_ms.into_iter().fold(0.0, f64::max));
+        broker.followers.iter_mut().for_each(|(id, lag)| *lag = time(waits_ms[*id as usize - 1]));
+    }
+    it
+}
+
+#[test]
+fn records_that_queue_for_short_flush_cycles_are_limited_by_the_drive() {
+    for cycle_ms in [20.0, 60.0] {
+        // The queue need not form at every drive.
+        for waits_ms in [[1_000.0; 3], [cycle_ms, 1_000.0, 1_000.0], [cycle_ms, cycle_ms, 1_000.0]] {
+            for outcome in [RunOutcome::MissedRate, RunOutcome::Unpaced] {
+                let mut facts = overloaded(cycle_ms, waits_ms);
+                facts.run.outcome = outcome;
+                let verdict = judge(&facts);
+                assert_eq!(verdict.cause, Some(Drive), "{cycle_ms}, {waits_ms:?}: {verdict:#?}");
+                assert!(verdict.evidence[0].contains("records queued"), "{verdict:#?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_queue_of_a_single_broker_is_at_its_drive() {
+    let mut facts = overloaded(20.0, [1_000.0; 3]);
+    facts.brokers.truncate(1);
+    facts.brokers[0].followers.clear();
+    assert_eq!(judge(&facts).cause, Some(Drive));
+}
+
+#[test]
+fn a_queue_that_has_another_explanation_is_not_blamed_on_the_drives() {
+    type Change = fn(&mut RunMeasurements);
+    let cases: [(&str, Change); 5] = [
+        ("idle drives", |it| it.brokers.iter_mut().for_each(|it| it.flushing_share = 0.3)),
+        ("quick drives", |it| it.brokers.iter_mut().for_each(|it| it.flush.typical_ms = 1.0)),
+        ("a follower with an idle drive", |it| it.brokers[2].flushing_share = 0.3),
+        ("slow links", |it| it.brokers.iter_mut().for_each(|it| it.link_troubles = vec!["slow".to_owned()])),
+        ("a saturated shard", |it| it.brokers[0].process = process(8, 2, 1)),
+    ];
+    for (explanation, change) in cases {
+        let mut facts = overloaded(20.0, [1_000.0; 3]);
+        change(&mut facts);
+        assert_ne!(judge(&facts).cause, Some(Drive), "{explanation}");
+    }
+}
+
+#[test]
+fn a_slow_follower_among_busy_hard_disks_is_named() {
+    let mut facts = overloaded(20.0, [30.0, 30.0, 1_000.0]);
+    // Its own records do not wait, so its drive has no queue.
+    facts.brokers[2].produce.typical_ms = 40.0;
+    let verdict = judge(&facts);
+    assert!(verdict.cause == Some(Follower) && verdict.headline.contains("broker 3"), "{verdict:#?}");
+}
+
+#[test]
+fn changes_of_leaders_and_isrs_are_in_the_evidence_whatever_the_verdict() {
+    for (failed, cause) in [(0, Some(Drive)), (1, None)] {
+        let mut facts = overloaded(20.0, [1_000.0; 3]);
+        assert!(!judge(&facts).evidence.concat().contains("Leaders changed"));
+        (facts.run.failed, facts.run.changes) = (failed, Changes { leader_changes: 40, isr_changes: 1 });
+        let verdict = judge(&facts);
+        let line = "Leaders changed 40 times, and a replica left or joined an ISR 1 time.";
+        assert!(verdict.cause == cause && verdict.evidence.concat().contains(line), "{verdict:#?}");
     }
 }
 

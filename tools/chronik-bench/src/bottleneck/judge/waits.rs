@@ -3,8 +3,8 @@
 //!
 //! Invariants: a wait counts only if it is long, if it explains the time of the leader's produce requests, and if that
 //!   time explains what the clients saw.
-//! Why a drive's utilisation is no evidence: with group commit, a drive is busy all the time under any steady load. It
-//!   takes more load in larger flush cycles, and only at its limit do those become long.
+//! Why a drive's utilisation alone is no evidence: with group commit, a drive is busy all the time under any steady
+//!   load. At its limit, either its flush cycles become long, or the broker keeps them short and records queue for them.
 
 use super::processors::{is_cpu_exhausted, is_cpu_strained, is_follower_only};
 use super::words::{self, format_ms};
@@ -18,6 +18,8 @@ pub(super) const SLOW_WAIT_MS_MIN: f64 = 5.0;
 /// If a produce request or a flush typically takes at least this long, it must have waited in a queue: even a spinning
 /// disk is faster than this when nothing is queued.
 const QUEUEING_WAIT_MS_MIN: f64 = 100.0;
+/// A drive counts as always busy if its broker has flush cycles in flight for this share of the time.
+const BUSY_DRIVE_SHARE_MIN: f64 = 0.8;
 /// A wait for a drive or a follower is accepted as the cause of a latency if the latency is at most this many times as
 /// long as the wait. The factor is 3 because a record can wait for three flush cycles: for one while it is still in the
 /// socket, for the one that is running when it is appended, and for its own.
@@ -57,17 +59,21 @@ fn is_doubtful(run: &ClientMeasurements, leader: &BrokerLoad, wait_ms: f64) -> b
 
 pub(super) fn drive_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     let run = &facts.run;
-    let slow = facts.brokers.iter().filter(|broker| waits_for_drive(run, broker));
-    let broker = max_by_f64(slow.clone(), |broker| run.p99_or_typical_ms(broker.flush))?;
+    let slow = facts.brokers.iter().filter(|broker| waits_for_drive(facts, broker));
+    let broker = max_by_f64(slow.clone(), |broker| drive_wait_ms(facts, broker))?;
     let name = match slow.count() {
         1 => format!("the drive of broker {}", broker.id),
         _ => format!("the drive of several brokers, above all of broker {}", broker.id),
     };
+    let mut evidence = words::describe_latencies(run, broker);
+    if queues_for_drives(facts, broker) {
+        evidence += " Its drive was always busy, and records queued for their flush cycles.";
+    }
     Some(Suspect {
         cause: Cause::Drive,
-        is_proven: !is_doubtful(run, broker, broker.drive_p99_ms),
+        is_proven: !is_doubtful(run, broker, drive_wait_ms(facts, broker)),
         name,
-        evidence: words::describe_latencies(run, broker),
+        evidence,
         advice: match run.outcome {
             RunOutcome::Unpaced => {
                 "If a higher --concurrency brings no more, compress the records, or use faster or more drives."
@@ -87,10 +93,10 @@ pub(super) fn follower_suspect(facts: &RunMeasurements) -> Option<Suspect> {
     // A slow follower is not reported if the same broker is also slow as a leader, because of its drive, its
     // processors or a pause. The other rules already name that cause.
     let has_own_cause = |it: &BrokerLoad| {
-        waits_for_drive(run, it) || (is_cpu_exhausted(it) || was_paused(run, it)) && !is_follower_only(facts, it)
+        waits_for_drive(facts, it) || (is_cpu_exhausted(it) || was_paused(run, it)) && !is_follower_only(facts, it)
     };
     let broker = |id| facts.brokers.iter().find(|broker| broker.id == id);
-    let mut lags = Vec::from_iter(facts.brokers.iter().filter_map(|leader| limiting_follower_lag(run, leader)));
+    let mut lags = Vec::from_iter(facts.brokers.iter().filter_map(|leader| limiting_follower_lag(facts, leader)));
     lags.retain(|lag| !broker(lag.follower_id).is_some_and(has_own_cause));
     // A follower that is the only slow one of its leader is blamed first. If all followers of a leader are slow, the
     // cause may be the leader's own network link.
@@ -113,6 +119,9 @@ pub(super) fn follower_suspect(facts: &RunMeasurements) -> Option<Suspect> {
             advice = PAUSE_ADVICE;
         } else if flush_ms * LATENCY_TO_WAIT_RATIO_MAX >= worst.lag_ms || flush_ms >= QUEUEING_WAIT_MS_MIN {
             advice = "Its drive is slow: test it with `chronik-server check`.";
+        } else if may_have_drive_queue(facts, follower) {
+            advice =
+                "Its drive was always busy: test it with `chronik-server check`. If it is fast, check the network.";
         }
     }
     let name = match is_proven {
@@ -133,23 +142,55 @@ struct FollowerLag<'a> {
 }
 
 /// Returns the lag of the leader's slowest follower, if waiting for that follower explains the run's latency.
-fn limiting_follower_lag<'a>(run: &ClientMeasurements, leader: &'a BrokerLoad) -> Option<FollowerLag<'a>> {
+fn limiting_follower_lag<'a>(facts: &RunMeasurements, leader: &'a BrokerLoad) -> Option<FollowerLag<'a>> {
+    let run = &facts.run;
     let lags = || leader.followers.iter().map(|(id, lag)| (*id, run.p99_or_typical_ms(*lag)));
     let (follower_id, lag_ms) = max_by_f64(lags(), |(_, lag_ms)| *lag_ms)?;
     let awaited_ms = lag_ms.min(run.p99_or_typical_ms(leader.produce));
-    // No single follower is blamed if a replica is out of sync. The slowest follower may be that replica, for which no
-    // producer waits, and the leader's counters do not say which replica is out of sync.
+    // No single follower is blamed if a replica was out of sync. The slowest follower may be that replica, for which no
+    // producer waits, and the leader's counters do not say which replica it was.
     let is_only_slow_follower = leader.under_replicated_partitions == 0
+        && run.changes.isr_changes == 0
         && lags().all(|(id, other_ms)| id == follower_id || other_ms * LATENCY_TO_WAIT_RATIO_MAX < awaited_ms);
     let is_awaited =
-        run.awaits_followers && wait_explains_latency(run, leader, lag_ms) && !waits_for_drive(run, leader);
+        run.awaits_followers && wait_explains_latency(run, leader, lag_ms) && !waits_for_drive(facts, leader);
     (is_awaited && awaited_ms > LATENCY_TO_WAIT_RATIO_MAX * run.p99_or_typical_ms(leader.flush))
         .then_some(FollowerLag { leader, follower_id, lag_ms, is_only_slow_follower })
 }
 
-fn waits_for_drive(run: &ClientMeasurements, leader: &BrokerLoad) -> bool {
-    let drive_latency = LatencySummary { p99_ms: leader.drive_p99_ms, ..leader.flush };
-    wait_explains_latency(run, leader, run.p99_or_typical_ms(drive_latency))
+fn waits_for_drive(facts: &RunMeasurements, leader: &BrokerLoad) -> bool {
+    wait_explains_latency(&facts.run, leader, drive_wait_ms(facts, leader))
+}
+
+/// How long a record waits for drives: for its whole produce request if it queues for them, or else for a flush cycle.
+fn drive_wait_ms(facts: &RunMeasurements, leader: &BrokerLoad) -> f64 {
+    let cycle = LatencySummary { p99_ms: leader.drive_p99_ms, ..leader.flush };
+    facts.run.p99_or_typical_ms(if queues_for_drives(facts, leader) { leader.produce } else { cycle })
+}
+
+/// Whether the leader's produce requests are long because their records queue for flush cycles. The brokers do not
+/// measure that queue, so the other explanations must be ruled out: every follower that is slow enough to explain the
+/// requests has such a drive too, and the leader reports no slow link.
+fn queues_for_drives(facts: &RunMeasurements, leader: &BrokerLoad) -> bool {
+    let produce_ms = leader.produce.typical_ms;
+    let is_awaited =
+        |lag: &LatencySummary| facts.run.awaits_followers && lag.typical_ms * LATENCY_TO_WAIT_RATIO_MAX >= produce_ms;
+    let is_slow_by_drive = |id: i32| {
+        leader.link_troubles.is_empty() && facts.brokers.iter().any(|it| it.id == id && may_have_drive_queue(facts, it))
+    };
+    produce_ms >= QUEUEING_WAIT_MS_MIN
+        && may_have_drive_queue(facts, leader)
+        && leader.followers.iter().all(|(id, lag)| !is_awaited(lag) || is_slow_by_drive(*id))
+}
+
+/// Whether the broker's drive is always busy with slow flush cycles. A sound hard disk is like that too. But its broker
+/// needs only a few cycles to flush what a leader sends, which proves that there is no queue.
+fn may_have_drive_queue(facts: &RunMeasurements, broker: &BrokerLoad) -> bool {
+    let cycle_ms = broker.flush.typical_ms;
+    let mut lags = facts.brokers.iter().filter_map(|leader| leader.followers.get(&broker.id));
+    broker.flushing_share >= BUSY_DRIVE_SHARE_MIN
+        && cycle_ms >= SLOW_WAIT_MS_MIN
+        && lags.all(|lag| lag.typical_ms > LATENCY_TO_WAIT_RATIO_MAX * cycle_ms)
 }
 
 /// Whether produce requests queue up in this leader: it takes very long to answer them, or it holds more than half of

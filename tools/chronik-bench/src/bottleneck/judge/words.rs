@@ -9,6 +9,7 @@ use units::count;
 use super::processors::is_cpu_exhausted;
 use super::waits::SLOW_WAIT_MS_MIN;
 use super::{has_other_producers, is_everything_measured, max_by_f64};
+use crate::bottleneck::Changes;
 use crate::bottleneck::facts::{
     BrokerLoad, ClientMeasurements, ProcessUsage, RunMeasurements, RunOutcome, STALL_SHARE_OF_RUN_MIN, ThreadUsage,
     UnmeasuredReason,
@@ -22,7 +23,7 @@ pub(super) fn describe_pause(broker_id: i32, pause_ms: f64) -> String {
 }
 
 /// Returns the evidence that every verdict shows: the busiest broker, the slowest leader, the load generator,
-/// replicas that were out of sync, and links that delay writes.
+/// changes of leaders and ISRs, replicas that were out of sync, and links that delay writes.
 pub(super) fn general_evidence(facts: &RunMeasurements) -> impl Iterator<Item = String> {
     let busiest = max_by_f64(&facts.brokers, |broker| broker.process.busiest_thread().1.runnable_share());
     let leaders = facts.brokers.iter().filter(|broker| broker.produced_mb_per_s > 0.0);
@@ -30,11 +31,20 @@ pub(super) fn general_evidence(facts: &RunMeasurements) -> impl Iterator<Item = 
     let out_of_sync: usize = facts.brokers.iter().map(|broker| broker.under_replicated_partitions).sum();
     let pauses = facts.brokers.iter().filter_map(|broker| Some((broker.id, broker.longest_pause_ms?)));
     let longest_pause = max_by_f64(pauses, |(_, pause_ms)| *pause_ms);
+    let changes @ Changes { leader_changes, isr_changes } = facts.run.changes;
+    let times = |changes: u64| count(changes, "time");
     let lines = [
         longest_pause.filter(|(_, ms)| *ms >= NOTABLE_PAUSE_MS_MIN).map(|(id, ms)| describe_pause(id, ms)),
         busiest.map(describe_shard_usage),
         slowest.map(|broker| describe_latencies(&facts.run, broker)),
         facts.generator.as_ref().map(describe_generator),
+        (changes != Changes::default()).then(|| {
+            format!(
+                "Leaders changed {}, and a replica left or joined an ISR {}.",
+                times(leader_changes),
+                times(isr_changes)
+            )
+        }),
         (out_of_sync > 0).then(|| format!("A replica was out of sync in {}.", count(out_of_sync, "partition"))),
     ];
     // The round trips of a broker without processor time include its own waits, and say nothing about the network.

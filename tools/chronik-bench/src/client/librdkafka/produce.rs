@@ -29,7 +29,7 @@ use crate::{interrupt, sys};
 
 /// The longest time that a thread waits before it checks again whether the run is over.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Delay before retrying a record that was refused because librdkafka's queue was full.
+/// Delay before retrying a record for which librdkafka's queue or the load's backlog had no room.
 const QUEUE_FULL_PAUSE: Duration = Duration::from_micros(200);
 
 type Producer = BaseProducer<Callbacks<Arc<DeliveryState>>>;
@@ -192,13 +192,16 @@ impl SendLoop<'_> {
         sys::wake_on_time();
         while !interrupt::is_requested() {
             let now_ns = now_ns();
-            match self.load.step(now_ns, 0, 1) {
+            match self.load.step(now_ns, self.deliveries.outstanding_records(), 1) {
                 Step::Send { due_ns } => self.send_due_record(due_ns, window)?,
                 Step::AwaitTime(at_ns) => {
                     self.plan.check_may_wait(self.recorder)?;
                     std::thread::sleep(Duration::from_nanos(at_ns - now_ns).min(STOP_CHECK_INTERVAL));
                 }
-                Step::AwaitAnswer => std::thread::yield_now(),
+                Step::AwaitAnswer => {
+                    self.plan.check_may_wait(self.recorder)?;
+                    std::thread::sleep(QUEUE_FULL_PAUSE);
+                }
                 Step::Done => break,
             }
         }
