@@ -1,6 +1,8 @@
 //! Runs chronik-bench and reads its line of JSON.
 //!
-//! Invariants: a run with failed records is an error, and yields no figures.
+//! Invariants: a run with failed records is an error, and yields no figures, except in [`run_with_failures`].
+
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use project::build::BENCH;
@@ -45,11 +47,22 @@ pub(crate) fn run(bootstrap: &str, arguments: &str) -> Result<Figures> {
 
 /// As [`run`], with further arguments that may contain spaces.
 pub(crate) fn run_with(bootstrap: &str, arguments: &str, further: &[&str]) -> Result<Figures> {
-    let mut bench = command(BENCH.path(), arguments.split_whitespace());
-    bench.args(further).args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
-    let figures = parse(&capture(&mut bench)?)?;
+    let figures = parse(&capture(bench(bootstrap, arguments).args(further))?)?;
     ensure!(figures.number("failed")? == 0.0, "records failed: {}", figures.0);
     Ok(figures)
+}
+
+/// As [`run`], for a row in which the number of failed records is a figure.
+pub(crate) fn run_with_failures(bootstrap: &str, arguments: &str) -> Result<Figures> {
+    let output = bench(bootstrap, arguments).output().context("chronik-bench")?;
+    parse(&String::from_utf8_lossy(&output.stdout))
+        .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+fn bench(bootstrap: &str, arguments: &str) -> Command {
+    let mut bench = command(BENCH.path(), arguments.split_whitespace());
+    bench.args(["--bootstrap-servers", bootstrap, "--quiet", "--json", "-"]);
+    bench
 }
 
 fn parse(output: &str) -> Result<Figures> {

@@ -5,13 +5,16 @@
 //!   however it ends.
 //! Why a dedicated file system: a development machine may use an unusual one, such as ext4 without a journal.
 
+mod limited;
+
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+pub(crate) use limited::LimitedDrives;
 use project::command::{command, output, quietly};
 use project::install::{Need, ensure_packages};
 use project::workspace;
@@ -40,19 +43,60 @@ pub(crate) fn folder(name: &str) -> Result<PathBuf> {
     workspace::empty_folder(workspace::target().join("peers").join(name))
 }
 
+/// The settings of a loop device that a measurement may change, with their defaults. The device's next user would
+/// inherit them.
+const DEVICE_DEFAULTS: [(&str, &str); 3] =
+    [("queue/write_cache", "write back"), ("bdi/strict_limit", "0"), ("bdi/max_ratio", "100")];
+
 /// A file system that is unmounted when this is dropped.
 pub(crate) struct Mounted {
     folder: PathBuf,
-    /// The device's setting, if it was changed. The next user of the loop device would inherit it.
-    write_cache: Option<String>,
+    /// The name of its loop device in /dev.
+    device: String,
+}
+
+impl Mounted {
+    fn on_loop_device(image: &Path, at: &Path) -> Result<Self> {
+        // The kernel releases a loop device that `mount` has set up as soon as the mount ends.
+        quietly(command("mount", ["--no-canonicalize", "--options", "loop"]).arg(image).arg(at))?;
+        let device = output(command("findmnt", ["--noheadings", "--output", "SOURCE"]).arg(at))?;
+        let mounted = Self { folder: at.to_owned(), device: device.trim().trim_start_matches("/dev/").to_owned() };
+        // A run that was killed has left its values.
+        mounted.restore_defaults();
+        Ok(mounted)
+    }
+
+    /// Bypasses the page cache of the file system that holds the image.
+    fn use_direct_io(&self) -> Result<()> {
+        quietly(&mut command("/sbin/losetup", ["--direct-io=on", &format!("/dev/{}", self.device)]))
+    }
+
+    fn device_file(&self, name: &str) -> String {
+        format!("/sys/block/{}/{name}", self.device)
+    }
+
+    fn set(&self, setting: &str, value: &str) -> Result<()> {
+        fs::write(self.device_file(setting), value).with_context(|| self.device_file(setting))
+    }
+
+    fn restore_defaults(&self) {
+        for (setting, value) in DEVICE_DEFAULTS {
+            let _unknown_to_this_kernel = self.set(setting, value);
+        }
+    }
 }
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        let _left = self.write_cache.as_ref().map(|setting| fs::write(setting, "write back"));
-        let _left = quietly(command("umount", ["--quiet"]).arg(&self.folder));
-        let _left = fs::remove_dir(&self.folder);
+        self.restore_defaults();
+        unmount(&self.folder);
     }
+}
+
+/// Frees the folder at once, even if the kernel has not yet closed the files of a killed process.
+fn unmount(folder: &Path) {
+    let _left = quietly(command("umount", ["--quiet", "--lazy"]).arg(folder));
+    let _left = fs::remove_dir(folder);
 }
 
 impl Disk {
@@ -67,18 +111,25 @@ impl Disk {
     pub(crate) fn mount(self, at: &Path, gib: u64) -> Result<Mounted> {
         ensure_packages(Need::FileSystems)?;
         keep_mounts_private()?;
-        let memory = memfd_create("image", MemfdFlags::CLOEXEC)?;
-        let in_memory = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), memory.as_raw_fd()));
-        ensure!(
-            !self.is_in_memory() || gib < memory::bytes_of("MemAvailable")? >> 30,
-            "an image of {gib} GiB does not fit in the free memory"
-        );
+        let (_memory, in_memory) = image_in_memory(if self.is_in_memory() { gib } else { 0 })?;
         let image = match self {
             Disk::Ext4 | Disk::Xfs => written_image(at.with_extension("image"), gib << 30)?,
             Disk::Memory => sparse_image(in_memory, gib << 30)?,
             // Written beforehand, because allocating its pages would take longer than the measured writes.
             Disk::Fast | Disk::FastXfs => written_image(in_memory, gib << 30)?,
         };
+        self.make_file_system(&image)?;
+        let mounted = Mounted::on_loop_device(&image, at)?;
+        if !self.is_in_memory() {
+            mounted.use_direct_io()?;
+        }
+        if self.is_fast() {
+            mounted.set("queue/write_cache", "write through")?;
+        }
+        Ok(mounted)
+    }
+
+    fn make_file_system(self, image: &Path) -> Result<()> {
         // Discards are disabled because they would deallocate the image's blocks. The other options make mkfs do all
         // initialization now, so that the kernel does not do it during a measurement.
         let mut make = match self {
@@ -87,21 +138,17 @@ impl Disk {
             }
             Disk::Xfs | Disk::FastXfs => command("/sbin/mkfs.xfs", ["-q", "-f", "-K"]),
         };
-        quietly(make.arg(&image))?;
-        // The kernel releases a loop device that `mount` has set up as soon as the mount ends.
-        quietly(command("mount", ["--no-canonicalize", "--options", "loop"]).arg(&image).arg(at))?;
-        let device = output(command("findmnt", ["--noheadings", "--output", "SOURCE"]).arg(at))?;
-        let device = device.trim();
-        if !self.is_in_memory() {
-            // Bypasses the page cache of the file system that holds the image, so that writes go to the disk.
-            quietly(&mut command("/sbin/losetup", ["--direct-io=on", device]))?;
-        }
-        let write_cache = format!("/sys/block/{}/queue/write_cache", device.trim_start_matches("/dev/"));
-        let mounted = Mounted { folder: at.to_owned(), write_cache: self.is_fast().then(|| write_cache.clone()) };
-        // Always set, because a run that was killed has left its value.
-        fs::write(&write_cache, if self.is_fast() { "write through" } else { "write back" }).context(write_cache)?;
-        Ok(mounted)
+        quietly(make.arg(image))
     }
+}
+
+/// Returns an empty file in memory, and a path by which other processes can open it while it is open here. Fails unless
+/// `gib` GiB are free.
+fn image_in_memory(gib: u64) -> Result<(OwnedFd, PathBuf)> {
+    ensure!(gib << 30 < memory::bytes_of("MemAvailable")?, "an image of {gib} GiB does not fit in the free memory");
+    let memory = memfd_create("image", MemfdFlags::CLOEXEC)?;
+    let path = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), memory.as_raw_fd()));
+    Ok((memory, path))
 }
 
 /// Gives this thread, and what it starts from now on, a mount namespace. Its mounts end with its last process.

@@ -234,6 +234,7 @@ fn figure_lines(mut name: String, row: &Row, turns: &Turns) -> Vec<Line> {
             ("Chronik", turns.spread(Side::Chronik, figure).map_or("missing".to_owned(), spread)),
             ("Kafka", turns.median(Side::Kafka, figure).map(number).unwrap_or_default()),
             ("over Kafka", turns.ratio(Side::Kafka, figure).map(|ratio| spread(ratio) + &sign).unwrap_or_default()),
+            ("flushing Kafka", turns.median(Side::KafkaFlush, figure).map(number).unwrap_or_default()),
             ("over the baseline", turns.ratio(Side::Baseline, figure).map(spread).unwrap_or_default()),
         ]
     };

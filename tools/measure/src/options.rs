@@ -27,7 +27,7 @@ pub(crate) struct Options {
     /// Prints the results without storing them, and allows uncommitted changes.
     #[arg(long)]
     no_store: bool,
-    /// Size in GiB of each file system that the run makes. An image on the disk stays in target/peers for the next run.
+    /// Size in GiB of each file system that the run makes. Limited drives share it. An image on the disk stays in target/peers for the next run.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=1024))]
     pub gib: u64,
     #[command(flatten)]
@@ -62,6 +62,12 @@ pub(crate) struct RowChanges {
     /// The file system to make for all sides.
     #[arg(long, value_enum)]
     disk: Option<Disk>,
+    /// The rate of each broker's drive in the section drive, in MiB/s.
+    #[arg(long, value_name = "MIB/S", value_parser = value_parser!(u32).range(1..=10_000))]
+    drive_rate: Option<u32>,
+    /// Partitions of the flooded topic in the section drive [default: 48].
+    #[arg(long, value_parser = value_parser!(i32).range(1..=10_000))]
+    pub partitions: Option<i32>,
     /// Keeps the data in the build folder, which needs no root.
     #[arg(long, conflicts_with = "disk")]
     no_mount: bool,
@@ -95,6 +101,16 @@ impl RowChanges {
         }
         if !self.sides.is_empty() {
             setup.sides = self.sides.iter().copied().chain([Side::Chronik]).collect();
+        }
+        if setup.drive_mib_per_s.is_some() {
+            ensure!(
+                self.disk.is_none() && !self.no_mount,
+                "{name} has its own drives, so it takes no --disk or --no-mount"
+            );
+            setup.drive_mib_per_s = self.drive_rate.or(setup.drive_mib_per_s);
+        } else {
+            let has_none = self.drive_rate.is_none() && self.partitions.is_none();
+            ensure!(has_none, "{name} has no limited drives, so it takes no --drive-rate or --partitions");
         }
         setup.nodes = self.nodes.unwrap_or(setup.nodes);
         setup.shards = self.shards.unwrap_or(setup.shards);

@@ -1,6 +1,6 @@
 //! Starts the brokers of all systems that a measurement compares, and gives the load to one system after the other.
 //!
-//! Invariants: all sides run all the time on one file system, and only one has load at a time. The order of the
+//! Invariants: all sides run all the time on the same file systems, and only one has load at a time. The order of the
 //!   sides is reversed in every other round, so that a drift in the machine's speed favours no side. A failed turn is
 //!   recorded without figures, and the rounds go on.
 
@@ -10,12 +10,13 @@ mod warm;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::rc::Rc;
 
 use anyhow::{Context, Result, ensure};
 pub(crate) use brokers::Brokers;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-use crate::disk::{self, Mounted};
+use crate::disk::{self, LimitedDrives, Mounted};
 use crate::options::{Options, RowChanges};
 use crate::table::{Row, Setup};
 use crate::turns::{Side, Turn, Turns};
@@ -26,10 +27,11 @@ pub(crate) struct RunningSides {
     pub folder: PathBuf,
     pub brokers: BTreeMap<Side, Brokers>,
     /// Whether Kafka has been warmed up for an earlier row, so that its JVM has compiled the common code.
-    is_kafka_warm: bool,
+    pub is_kafka_warm: bool,
     /// The cores that this process had before the setup restricted them.
     cores: CpuSet,
-    /// Unmounts the brokers' file system when it is dropped. It is the last field, so that the brokers end first.
+    /// The brokers' drives, if the setup limits them. The file systems are the last fields, so that the brokers end first.
+    pub drives: Rc<LimitedDrives>,
     _mounted: Option<Mounted>,
 }
 
@@ -38,9 +40,18 @@ impl RunningSides {
     pub(crate) fn start(setup: &Setup, options: &Options) -> Result<Self> {
         let folder = disk::folder("measure")?;
         let _mounted = setup.disk.map(|disk| disk.mount(&folder, options.gib)).transpose()?;
+        let drives = setup.drive_mib_per_s.map(|rate| LimitedDrives::mount(&folder, setup.nodes, rate, options.gib));
+        let drives = Rc::new(drives.transpose()?.unwrap_or_default());
         let cores = sched_getaffinity(None)?;
-        let mut running =
-            Self { setup: setup.clone(), folder, brokers: BTreeMap::new(), is_kafka_warm: false, cores, _mounted };
+        let mut running = Self {
+            setup: setup.clone(),
+            folder,
+            brokers: BTreeMap::new(),
+            is_kafka_warm: false,
+            cores,
+            drives,
+            _mounted,
+        };
         let mut load_cores = cores;
         // A child inherits this process's CPU affinity. So this process moves to the brokers' core while it starts
         // them, and then to the cores of the load.
@@ -52,7 +63,7 @@ impl RunningSides {
             sched_setaffinity(None, &broker_cores)?;
         }
         for &side in &setup.sides {
-            let brokers = Brokers::start(side, setup, &options.changes.settings, &running.folder);
+            let brokers = Brokers::start(side, setup, &options.changes.settings, &running.folder, &running.drives);
             running.brokers.insert(side, brokers.with_context(|| format!("the brokers of {}", side.name()))?);
         }
         sched_setaffinity(None, &load_cores)?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod acls;
 pub(crate) mod connections;
+pub(crate) mod drive;
 pub(crate) mod failover;
 pub(crate) mod load;
 pub(crate) mod long_tests;

@@ -62,7 +62,9 @@ fn measure(row: &Row, options: &Options, running: &mut Option<RunningSides>, ori
     println!("\n{}", docs::tables(&[(row, &turns)]));
     ensure!(turns.failed_count() < turns.0.values().flatten().count(), "no turn has succeeded");
     if let Some(origin) = origin {
-        let origin = Origin { storage: disk::describe(row.setup.disk)?, note: rig.warm_up_note, ..origin.clone() };
+        let limited = |rate| Ok(format!("XFS, on an emulated drive of {rate} MiB/s for each broker"));
+        let storage = row.setup.drive_mib_per_s.map_or_else(|| disk::describe(row.setup.disk), limited)?;
+        let origin = Origin { storage, note: rig.warm_up_note, ..origin.clone() };
         stored::put(&row.name, origin, turns.clone())?;
         docs::write()?;
     }

@@ -64,6 +64,8 @@ pub(crate) struct Setup {
     pub sides: BTreeSet<Side>,
     /// The file system to make for the brokers' data. With `None`, the data lies in cargo's build folder.
     pub disk: Option<Disk>,
+    /// If set, each broker has an emulated drive of its own with this rate, instead of the `disk`.
+    pub drive_mib_per_s: Option<u32>,
     pub nodes: u16,
     /// The shards of each broker, unless its side has a number of its own.
     pub shards: u32,

@@ -19,6 +19,7 @@ use super::secure::SecureListener;
 use super::{Setup, Side};
 use crate::chronik_bench::{self, Figures};
 use crate::clusters::{self, SHORT_DELAYS};
+use crate::disk::LimitedDrives;
 use crate::topics::{LIMIT, Offsets, Topics};
 
 /// The release of Apache Kafka that is measured.
@@ -40,8 +41,15 @@ pub(crate) struct Brokers {
 impl Brokers {
     /// Starts a side's brokers in a new folder below `parent`. `own_settings` are the user's `--set` options, which
     /// the baseline and Kafka do not get.
-    pub(super) fn start(side: Side, setup: &Setup, own_settings: &[String], parent: &Path) -> Result<Self> {
+    pub(super) fn start(
+        side: Side,
+        setup: &Setup,
+        own_settings: &[String],
+        parent: &Path,
+        drives: &LimitedDrives,
+    ) -> Result<Self> {
         let folder = workspace::empty_folder(parent.join(side.name()))?;
+        drives.link_data_dirs(&folder)?;
         let port = FIRST_PORT + 10 * side as u16;
         let secure = setup.protocol.map(|it| SecureListener::create(it, port, setup.nodes, &folder)).transpose()?;
         let settings = |node| {

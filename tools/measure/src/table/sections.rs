@@ -6,7 +6,7 @@ use harness::secrets::AUTHORIZER;
 use super::{Goal, Method, Row, Section, Setup};
 use crate::disk::Disk;
 use crate::rig::Rig;
-use crate::rows::{acls, connections, failover, long_tests, queues, scale, transactions, whole_runs};
+use crate::rows::{acls, connections, drive, failover, long_tests, queues, scale, transactions, whole_runs};
 use crate::shapes::{EVERYDAY, FIREHOSES, Shape};
 use crate::turns::Side::{self, Baseline, Chronik, Chronik15, Floor, Kafka, KafkaFlush, KafkaLong};
 use crate::turns::{COMMIT_P50, CPU, CPU_EACH, Figure, KIB_EACH, MB_PER_S, P50, P99, PAUSE, RATE, Turns};
@@ -22,6 +22,9 @@ const ONE_BROKER: &str = "One broker, RAM disk";
 
 // The introductions of sections in the docs.
 const TLS: &str = "`bulk-consumed` runs with TLS for clients and replication. Kafka's controllers use plain text.";
+const DRIVE: &str = "Sixteen producers offer a share of a drive's rate to 48 partitions, in Java's batches of 16 KiB. A \
+    small producer writes\n20 records a second to another topic. Kafka may keep only two seconds of the drive's rate in dirty \
+    pages.";
 const TAIL: &str = "One stall of the machine decides the p99 of a turn. This section repeats `paced` in many short \
     rounds, so its median is\nmore reliable.";
 const QUEUES: &str = "Java's consumers read records of 100 bytes, in fetches of at most 1 MiB. The topic has one \
@@ -42,6 +45,8 @@ pub(crate) fn sections() -> Vec<Section> {
     let secure = |protocol, settings, sides| Setup { protocol: Some(protocol), settings, ..chronik_beside(sides) };
     let tls = &secure("SSL", ONE_CIPHER, &[Kafka]);
     let cluster = &Setup { nodes: 3, disk: Some(Disk::FastXfs), ..chronik_beside(&[Chronik15, Kafka]) };
+    let limited = &Setup { nodes: 3, shards: 4, drive_mib_per_s: Some(16), ..chronik_beside(&[Kafka, KafkaFlush]) };
+    let offer = |name, about, measure: Measure| row(name, about, limited, measure, &drive::FIGURES).seconds(15).rounds(3);
     vec![
         // These rows come before the saturating ones, because they leave CPU time to the JIT compilers of a new Kafka.
         section("three-everyday", "Three brokers under everyday workloads, RAM disk",
@@ -57,6 +62,13 @@ pub(crate) fn sections() -> Vec<Section> {
         section("three-tls", "Three brokers with TLS for clients and replication, RAM disk",
             loads("bulk-consumed", &Setup { protocol: Some("SSL"), settings: ONE_CIPHER, ..cluster.clone() }, 2))
             .under(THREE_BROKERS).introduction(TLS),
+        section("drive", "Three brokers at the limit of their drives", vec![
+            offer("0.4", "0.4 of a drive's rate is offered", |rig| drive::offer(rig, 0.4)),
+            offer("0.6", "0.6 of it", |rig| drive::offer(rig, 0.6)),
+            offer("0.8", "0.8 of it", |rig| drive::offer(rig, 0.8)),
+            offer("2", "twice the rate", |rig| drive::offer(rig, 2.0)),
+            offer("10", "ten times the rate", |rig| drive::offer(rig, 10.0)),
+        ]).introduction(DRIVE),
         section("fast", "One broker with one shard, RAM disk",
             loads("bulk,many-producers,one-window,wide,tiny,steady,unbatched,one-record,paced", &fast(&[Kafka, Floor]), 2))
             .under(ONE_BROKER),

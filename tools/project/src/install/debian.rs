@@ -27,6 +27,8 @@ pub enum Need {
     /// To build for aarch64, and to emulate that processor.
     Arm,
     FileSystems,
+    /// To emulate drives with a limited rate.
+    LimitedDrives,
     /// To install the packages into a fresh system.
     Packages,
     /// To build and run the container image.
@@ -95,6 +97,7 @@ const PACKAGES: &[(Need, &str, Probe)] = &[
     (Need::Arm, "gcc-aarch64-linux-gnu", Probe::Program("aarch64-linux-gnu-gcc")),
     (Need::Arm, "libc6-dev-arm64-cross", Probe::Package("libc6-dev-arm64-cross")),
     (Need::FileSystems, "xfsprogs", Probe::File("/sbin/mkfs.xfs")),
+    (Need::LimitedDrives, "libfuse3-dev", Probe::File("/usr/include/fuse3/fuse.h")),
 ];
 
 /// Fails if a package is missing, with the command that installs it. Installs nothing.

@@ -158,7 +158,7 @@ fn check_javascript(files: &[PathBuf]) -> Result<()> {
 
 fn check_c(files: &[PathBuf]) -> Result<()> {
     let mut gcc = command("gcc", ["-std=gnu23", "-fsyntax-only", "-Wall", "-Wextra", "-Werror"]);
-    // The tests' failing disk is a FUSE program, and FUSE's header needs these two flags.
+    // The failing disk and the limited drive are FUSE programs, and FUSE's header needs these two flags.
     run(gcc.args(["-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3"]).args(files))
 }
 
