@@ -165,7 +165,7 @@ impl Scanner {
         let (mut crc, mut at, end) = (0, position, position + bytes as u64);
         while at < end {
             let piece = self.some_bytes_at(at, (end - at) as usize).await?;
-            crc = crc32c::crc32c_append(crc, piece);
+            crc = records::checksum::append(crc, piece);
             at += piece.len() as u64;
         }
         Ok(crc)

@@ -231,7 +231,7 @@ pub fn stated_bytes(batches: &[u8]) -> Option<usize> {
 
 /// Checks the whole batch at the start of `bytes`: size, counts, codec, CRC-32C. Ignores the bytes after it.
 pub fn validate(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
-    validate_with(bytes, |batch| expect_crc(batch, crc32c::crc32c(&batch[CRC_START..])))
+    validate_with(bytes, |batch| expect_crc(batch, crate::checksum::append(0, &batch[CRC_START..])))
 }
 
 /// As [`validate`], for a caller that leaves the CRC to [`copy_checked`].
