@@ -39,16 +39,22 @@ pub(crate) struct S3 {
     writes: Lane,
 }
 
+/// Applies the `AWS_` variables. Unless they say otherwise, payloads are signed only without TLS: TLS protects them
+/// already, and their hash takes a third of an upload's CPU time.
+fn configured<'a>(variables: impl Iterator<Item = (&'a str, &'a str)>) -> AmazonS3Builder {
+    let known = variables.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse::<Key>().ok()?, value)));
+    let known = Vec::from_iter(known);
+    let has_tls = |endpoint| Url::parse(endpoint).is_ok_and(|url| url.scheme() == "https");
+    let mut endpoints = known.iter().filter(|(key, _)| matches!(key, Key::Endpoint | Key::S3Endpoint));
+    let builder = AmazonS3Builder::new().with_unsigned_payload(endpoints.all(|(_, endpoint)| has_tls(endpoint)));
+    known.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value))
+}
+
 impl S3 {
     pub(crate) fn new(url: &Url, root: Path, options: &Options) -> Result<S3, StoreError> {
         let limit = options.limit;
-        let known = options.variables.iter().filter_map(|(name, value)| {
-            let key: Key = name.to_ascii_lowercase().parse().ok()?;
-            Some((key, value))
-        });
-        let builder = known
-            .fold(AmazonS3Builder::new(), |builder, (key, value)| builder.with_config(key, value))
-            .with_url(url.as_str());
+        let builder =
+            configured(options.variables.iter().map(|(name, value)| (&**name, &**value))).with_url(url.as_str());
         let account = Account::check(url, &builder)?;
         let build = |builder: AmazonS3Builder, max_retries| {
             let retry = RetryConfig { max_retries, retry_timeout: limit / 5, ..RetryConfig::default() };
@@ -181,5 +187,18 @@ impl S3 {
 
     fn path(&self, key: &str) -> Result<Path, StoreError> {
         Path::parse(format!("{}/{key}", self.root)).map_err(|_| StoreError::InvalidKey(key.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn payloads_are_signed_only_without_tls_or_on_request() {
+        let is_signed =
+            |variable| configured([variable].into_iter()).get_config_value(&Key::UnsignedPayload).unwrap() == "false";
+        assert!(!is_signed(("AWS_REGION", "eu-west-1")) && !is_signed(("AWS_ENDPOINT", "https://store:9000")));
+        assert!(is_signed(("AWS_ENDPOINT", "http://store:9000")) && is_signed(("AWS_UNSIGNED_PAYLOAD", "false")));
     }
 }
