@@ -4,7 +4,8 @@
 //! *Which core*: a shard's; all logs of the shard share one cache.
 //! *Invariants*: the cache is bounded in bytes; a page holds only flushed batches, which do not change; a page that
 //! several readers want at the same time is read once; pages that were read ahead and not used yet take at most about
-//! half of the cache.
+//! half of the cache. An upload uses the pages that are there, but keeps those that it reads in a small part of its own,
+//! so it neither evicts consumers' pages nor makes the cache grow.
 //! *Not here*: the newest batches (tail), so that a consumer with a backlog cannot evict them; checking batches
 //! (read_disk).
 //! *Why* first in, first out: a page is used by one consumer with a backlog, or by several at about the same time, and
@@ -37,11 +38,14 @@ pub const PAGE_BYTES: u64 = 256 << 10;
 /// How many indexes of sealed segments are kept in memory, and which part of the cache they may take.
 const INDEXES_MAX: usize = 64;
 const INDEXES_PART: usize = 8;
+/// Uploads get this part of the cache's base size in addition, for their read-ahead and the pages that two blocks share.
+const UPLOADS_PART: usize = 8;
 
 /// A shard's read cache. Cheap to clone; every clone is the same cache.
 #[derive(Clone)]
 pub struct ReadCache {
     state: Rc<RefCell<State>>,
+    of_uploads: Rc<RefCell<State>>,
 }
 
 /// (key of the file, index of the page).
@@ -102,6 +106,9 @@ impl Source {
     pub(super) fn new(file: &Rc<SegmentFile>, end: u64) -> Source {
         Source { file: Rc::clone(file), key: file.key.get(), end, work: None }
     }
+    fn is_upload(&self) -> bool {
+        self.work == Some(Work::Upload)
+    }
 }
 
 /// A page. Only its first `stable_bytes` are known not to change.
@@ -119,21 +126,23 @@ impl Page {
 
 impl ReadCache {
     pub fn new(bytes_max: usize) -> ReadCache {
-        ReadCache { state: Rc::new(RefCell::new(State { bytes_max, ..State::default() })) }
+        let state = |bytes_max| Rc::new(RefCell::new(State { bytes_max, ..State::default() }));
+        ReadCache { state: state(bytes_max), of_uploads: state(bytes_max / UPLOADS_PART) }
     }
     /// Sets the base size to `bytes_max`. The cache grows beyond its base size for pages that readers have missed:
     /// `spare_bytes` is how much further it may grow or, if negative, how much of the growth it must release. Call this
     /// regularly: a cache without readers shrinks a little on each call, and the pages of deleted files leave.
     pub fn resize(&self, bytes_max: usize, spare_bytes: isize) {
-        let state = &mut *self.state.borrow_mut();
-        state.bytes_max = bytes_max;
-        state.growth.limit(spare_bytes);
-        state.remove_unreachable_pages();
-        state.shrink();
+        self.state.borrow_mut().resize(bytes_max, spare_bytes);
+        self.of_uploads.borrow_mut().resize(bytes_max / UPLOADS_PART, 0);
     }
     /// Number of bytes by which the cache has grown beyond its base size.
     pub fn grown_bytes(&self) -> usize {
         self.state.borrow().growth.bytes()
+    }
+    /// The size of the uploads' pages, which [`Self::bytes`] does not include.
+    pub fn upload_bytes(&self) -> usize {
+        self.of_uploads.borrow().bytes
     }
     pub fn bytes(&self) -> usize {
         let state = self.state.borrow();
@@ -173,19 +182,30 @@ impl ReadCache {
     }
     /// Is the page in the cache, or being read?
     pub(super) fn holds(&self, source: &Source, index: u64) -> bool {
-        self.state.borrow().pages.contains_key(&(source.key, index))
+        [&*self.state, self.part_for(source)].iter().any(|part| part.borrow().pages.contains_key(&(source.key, index)))
     }
     /// Whether the cache has room for more read-ahead pages.
-    pub(super) fn has_room_ahead(&self) -> bool {
-        let state = self.state.borrow();
+    pub(super) fn has_room_ahead(&self, source: &Source) -> bool {
+        let state = self.part_for(source).borrow();
         2 * state.ahead_bytes < state.bytes_max
     }
 
+    /// Where the pages go that are read from `source`.
+    fn part_for(&self, source: &Source) -> &RefCell<State> {
+        if source.is_upload() { &self.of_uploads } else { &self.state }
+    }
     async fn load(&self, source: &Source, index: u64, used: Use) -> Result<Page, DiskError> {
         let id = (source.key, index);
         let start = index * PAGE_BYTES;
         let wanted = (source.end - start).min(PAGE_BYTES) as usize;
-        let ready = || poll_fn(|context| self.state.borrow_mut().find(id, wanted, used, context.waker()));
+        if source.is_upload()
+            && let Some(Entry::Ready(page, _)) = self.state.borrow().pages.get(&id)
+            && page.stable_bytes >= wanted
+        {
+            return Ok(page.clone());
+        }
+        let part = self.part_for(source);
+        let ready = || poll_fn(|context| part.borrow_mut().find(id, wanted, used, context.waker()));
         if let Some(page) = ready().await {
             return Ok(page);
         }
@@ -196,7 +216,7 @@ impl ReadCache {
         if let Some(page) = ready().await {
             return Ok(page);
         }
-        let loading = Loading::begin(self, id, used);
+        let loading = Loading::begin(part, id, used);
         let _admitted = source.file.admit_reader().await;
         let handle = source.file.open().await?;
         let read = claim.run(handle.read_at(start, wanted.next_multiple_of(BLOCK_BYTES))).await?;
@@ -227,12 +247,19 @@ impl ReadCache {
     }
     /// Forgets a page with damaged contents, so that the next read goes to the disk.
     pub(super) fn forget(&self, source: &Source, position: u64) {
-        let state = &mut *self.state.borrow_mut();
-        state.remove((source.key, position / PAGE_BYTES));
+        for part in [&self.state, &self.of_uploads] {
+            part.borrow_mut().remove((source.key, position / PAGE_BYTES));
+        }
     }
 }
 
 impl State {
+    fn resize(&mut self, bytes_max: usize, spare_bytes: isize) {
+        self.bytes_max = bytes_max;
+        self.growth.limit(spare_bytes);
+        self.remove_unreachable_pages();
+        self.shrink();
+    }
     fn index_bytes(&self) -> usize {
         self.indexes.iter().map(|(_, index)| index.bytes()).sum()
     }
@@ -317,30 +344,30 @@ impl State {
 
 /// A page that is being read. Dropping this removes the [`Entry::Loading`] if the read has failed or was cancelled.
 struct Loading<'a> {
-    cache: &'a ReadCache,
+    part: &'a RefCell<State>,
     id: PageId,
     used: Use,
 }
 
 impl Loading<'_> {
-    fn begin(cache: &ReadCache, id: PageId, used: Use) -> Loading<'_> {
-        let mut state = cache.state.borrow_mut();
+    fn begin(part: &RefCell<State>, id: PageId, used: Use) -> Loading<'_> {
+        let mut state = part.borrow_mut();
         state.remove(id);
         state.growth.on_miss(id);
         state.pages.insert(id, Entry::Loading(Vec::new()));
         if used.is_ahead() {
             state.ahead_bytes += PAGE_BYTES as usize;
         }
-        Loading { cache, id, used }
+        Loading { part, id, used }
     }
     fn finish_with(self, file: &Rc<SegmentFile>, page: Page) {
-        self.cache.state.borrow_mut().insert(self.id, file, page, self.used);
+        self.part.borrow_mut().insert(self.id, file, page, self.used);
     }
 }
 
 impl Drop for Loading<'_> {
     fn drop(&mut self) {
-        let mut state = self.cache.state.borrow_mut();
+        let mut state = self.part.borrow_mut();
         if self.used.is_ahead() {
             state.ahead_bytes -= PAGE_BYTES as usize;
         }

@@ -13,6 +13,7 @@ use futures_util::future::{join_all, try_join_all};
 use model::LeaderEpoch;
 use model::injected::Fault;
 use records::batch::{self, BatchHeader, CRC_START, HEADER_BYTES, SharedBatches};
+use records::checksum;
 use smallvec::SmallVec;
 
 use super::cache::{PAGE_BYTES, Page, ReadCache, Source};
@@ -76,7 +77,7 @@ impl ReadAhead {
             pages.start += 1;
         }
         let (cache, source) = (read.cache.clone(), read.source.clone());
-        let is_worth_it = !pages.is_empty() && cache.has_room_ahead();
+        let is_worth_it = !pages.is_empty() && cache.has_room_ahead(&source);
         is_worth_it.then_some(ReadAhead { cache, source, pages })
     }
     /// Reads into the cache, all pages at the same time.
@@ -286,8 +287,7 @@ impl DiskRead {
     /// Loads the batch at `position`, and checks its CRC.
     async fn check(&self, pages: &mut Pages, position: u64, header: &BatchHeader) -> Result<(), ReadError> {
         self.load(pages, position, header.batch_bytes as u64).await?;
-        let crc =
-            pages.slices(position + CRC_START as u64, header.batch_bytes - CRC_START).fold(0, crc32c::crc32c_append);
+        let crc = pages.slices(position + CRC_START as u64, header.batch_bytes - CRC_START).fold(0, checksum::append);
         if crc != header.crc {
             let reason = format!("the batch's CRC-32C is {crc:#010x}, its header says {:#010x}", header.crc);
             return Err(self.corrupt(position, reason));

@@ -31,16 +31,16 @@ fn is_there(cache: &ReadCache, file: &Source, index: u64) -> bool {
 fn an_unused_read_ahead_page_is_spared_from_eviction_once() {
     let (sim, cache, [slow, fast]) = rig();
     for index in 0..4 {
-        assert!(cache.has_room_ahead());
+        assert!(cache.has_room_ahead(&slow));
         sim_block_on(&sim, cache.read_ahead(&slow, index));
     }
-    assert!(!cache.has_room_ahead(), "half of it is not used yet");
+    assert!(!cache.has_room_ahead(&slow), "half of it is not used yet");
     for index in 0..9 {
         sim_block_on(&sim, cache.page(&fast, index)).expect("read");
         assert!(cache.bytes() <= 8 * PAGE_BYTES as usize);
     }
     assert!(is_there(&cache, &slow, 0), "spared once");
-    assert!(cache.has_room_ahead());
+    assert!(cache.has_room_ahead(&slow));
     for index in 9..26 {
         sim_block_on(&sim, cache.page(&fast, index)).expect("read");
     }
@@ -67,6 +67,28 @@ fn the_cache_grows_for_pages_that_are_read_again_and_gives_memory_back() {
     assert_eq!(cache.bytes(), 22 * PAGE, "other programs need memory");
     (0..growth::IDLE_CALLS + 14).for_each(|_| cache.resize(8 * PAGE, 1 << 30));
     assert_eq!(cache.bytes(), 8 * PAGE, "the readers are gone");
+}
+
+#[test]
+fn an_upload_uses_the_pages_of_consumers_but_neither_evicts_them_nor_makes_the_cache_grow() {
+    const PAGE: usize = PAGE_BYTES as usize;
+    let (sim, cache, [consumed, written]) = rig();
+    let upload = |source: &Source| Source { work: Some(Work::Upload), ..source.clone() };
+    cache.resize(8 * PAGE, 1 << 30);
+    cache.on_flushed(&written.file, 0..written.end, |_| None);
+    for index in 0..8 {
+        sim_block_on(&sim, cache.page(&consumed, index)).expect("read");
+    }
+    for index in (0..PAGES).chain(0..PAGES) {
+        sim_block_on(&sim, cache.page(&upload(&written), index)).expect("read");
+        assert!(is_there(&cache, &upload(&written), index), "the next block begins in this page");
+    }
+    assert!((0..8).all(|index| is_there(&cache, &upload(&consumed), index) && is_there(&cache, &consumed, index)));
+    assert!(!cache.state.borrow().growth.keeps_written());
+    assert_eq!((cache.grown_bytes(), cache.upload_bytes()), (0, PAGE));
+    drop(written);
+    cache.resize(8 * PAGE, 0);
+    assert_eq!(cache.upload_bytes(), 0);
 }
 
 #[test]

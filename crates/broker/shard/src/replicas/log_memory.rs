@@ -131,8 +131,8 @@ impl LogMemory {
         let LogMemory { budgets, read_cache, recovery_budget, .. } = self;
         let metrics = &self.cx.metrics;
         metrics.set_cache_memory(
-            read_cache.bytes(),
-            self.read_cache_base_bytes(remote_store_bytes) + read_cache.grown_bytes(),
+            read_cache.bytes() + read_cache.upload_bytes(),
+            self.read_cache_base_bytes(remote_store_bytes) + read_cache.grown_bytes() + read_cache.upload_bytes(),
         );
         metrics.set_tail_memory(self.tail_bytes(), self.tails.borrow().bytes_max());
         metrics.set_index_memory(budgets.indexes.bytes(), budgets.indexes.bytes_max());
