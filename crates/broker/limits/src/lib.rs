@@ -342,6 +342,9 @@ pub const REPLICA_READ_BYTES: usize = 256 << 10;
 /// batch may exceed it.
 pub const REPLICA_WINDOW_BYTES_MAX: usize = 16 << 20;
 
+/// Number of bytes that quiet partitions may have in flight on a replication stream beyond its full window.
+pub const REPLICA_PASSING_BYTES: usize = 64 << 10;
+
 /// A window that lets two partitions add their most to a frame. An older follower's window is never smaller. A stream that
 /// needs less reports its need only if its window is hardly larger.
 pub const REPLICA_SMALL_WINDOW_BYTES: usize = 2 * REPLICA_READ_BYTES;

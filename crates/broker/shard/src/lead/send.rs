@@ -1,7 +1,8 @@
 //! Sends frames to a follower's shard: answers, batches and offsets, for many partitions in each frame.
 //!
 //! *Invariants*: each frame is one write, straight from the logs' memory; only what the socket does not take at once is
-//! copied. Batches are read only when there is room for them, in the frame and in the stream's window.
+//! copied. Batches are read only when there is room for them, in the frame and in the stream's window. Only a
+//! quiet partition passes a full window, so that its producers do not wait for the acks of a flood.
 
 use std::io;
 use std::rc::Rc;
@@ -111,10 +112,7 @@ impl Leaders {
     ) {
         let (state, window) = (&mut *stream.state.borrow_mut(), &mut *stream.window.borrow_mut());
         let in_flight_before = state.in_flight;
-        window
-            .take_obeyed(in_flight_before.bytes)
-            .into_iter()
-            .for_each(|grant_number| frame.entries.obeyed(grant_number));
+        window.take_obeyed(in_flight_before).into_iter().for_each(|grant_number| frame.entries.obeyed(grant_number));
         add_notices(state, table, frame.entries);
         if state.notices.is_empty() {
             stream.wake_receiver.notify();
@@ -125,21 +123,30 @@ impl Leaders {
         // The chunk does not count in this frame, or a follower that catches up could take all room that acks make.
         let mut counted = in_flight_before;
         while frame.bytes() < limits::REPLICA_FRAME_BYTES
-            && let room @ 1.. = window.room(counted)
-            && let Some((id, cursor)) = state.next_ready()
+            && let Some((id, cursor)) = state.next_ready(window.room(counted) > 0)
         {
-            let bytes = room.min(window.partition_room(cursor.in_flight_bytes));
-            let room = Room { bytes, copy_bytes: window.copy_room(state.in_flight) };
-            match led(table, id, &cursor).map(|led| self.add_batches((id, &cursor), led, stream, room, frame)) {
-                Some(Added::Batches { next_offset, sent, is_all }) => {
+            let Some((log, leading)) = led(table, id, &cursor) else { continue };
+            let room = match window.room(counted) {
+                0 if may_pass(&cursor, log, leading, stream, state.in_flight) => Room::Passing,
+                0 => {
+                    state.hold_back(id);
+                    continue;
+                }
+                bytes => Room::InWindow {
+                    bytes: bytes.min(window.partition_room(cursor.in_flight_bytes)),
+                    copy_bytes: window.copy_room(state.in_flight),
+                },
+            };
+            match self.add_batches((id, &cursor), (log, leading), stream, room, frame) {
+                Added::Batches { next_offset, sent, is_all } => {
                     state.on_sent(id, next_offset, sent);
                     counted += sent;
                     if !is_all {
                         state.make_ready(id);
                     }
                 }
-                Some(Added::Nothing) | None => {}
-                Some(Added::OnDisk(urgency)) => {
+                Added::Nothing => {}
+                Added::OnDisk(urgency) => {
                     state.read_from_disk(id, urgency);
                     stream.wake_disk_reader.notify();
                 }
@@ -168,12 +175,16 @@ impl Leaders {
         frame: &mut LeaderFrame<'a>,
     ) -> Added {
         let end_offset = leading.end_for(stream.broker);
-        if cursor.next_offset >= end_offset || room.bytes == 0 {
+        if cursor.next_offset >= end_offset || matches!(room, Room::InWindow { bytes: 0, .. }) {
             return Added::Nothing;
         }
         let urgency = self.urgency(id, leading, stream.broker);
         let is_copy = is_committed(cursor, leading);
-        let window_room = if is_copy { room.bytes.min(room.copy_bytes) } else { room.bytes };
+        let window_room = match room {
+            Room::InWindow { bytes, copy_bytes } if is_copy => bytes.min(copy_bytes),
+            Room::InWindow { bytes, .. } => bytes,
+            Room::Passing => limits::REPLICA_PASSING_BYTES,
+        };
         let must_wait = window_room == 0 || urgency.obeys_throttles() && self.is_throttled(stream.broker);
         if must_wait || !log.holds_in_memory(cursor.next_offset) {
             return Added::OnDisk(urgency);
@@ -183,15 +194,21 @@ impl Leaders {
         let bytes_max = frame_room.min(window_room).min(limits::REPLICA_READ_BYTES);
         let (runs, next_offset) = log.read_memory(cursor.next_offset, end_offset, bytes_max);
         frame.data(id, &header(cursor, leading), &runs);
-        let sent = InFlight::new(frame.bytes() - before, is_copy);
+        let sent = match room {
+            Room::InWindow { .. } => InFlight::new(frame.bytes() - before, is_copy),
+            Room::Passing => InFlight::passing(frame.bytes() - before),
+        };
         Added::Batches { next_offset, sent, is_all: next_offset >= end_offset }
     }
 }
 
-/// The room in the stream's window for one partition, and for all records that are committed already.
-struct Room {
-    bytes: usize,
-    copy_bytes: usize,
+/// How much a partition may send.
+#[derive(Clone, Copy)]
+enum Room {
+    /// The room in the stream's window for this partition, and for all records that are committed already.
+    InWindow { bytes: usize, copy_bytes: usize },
+    /// The window is full, but the partition may send all that it has.
+    Passing,
 }
 
 /// What a partition has added to a frame.
@@ -265,6 +282,14 @@ fn led<'a>(table: &'a Table, id: PartitionId, cursor: &Cursor) -> Option<(&'a Lo
 /// Whether the follower's next record is committed, so that sending it is a copy.
 fn is_committed(cursor: &Cursor, leading: &Leading) -> bool {
     cursor.next_offset < leading.leader.offsets().high_watermark().0
+}
+
+/// Whether the partition has new records, and so few that they may pass the full window.
+fn may_pass(cursor: &Cursor, log: &Log, leading: &Leading, stream: &StreamToFollower, in_flight: InFlight) -> bool {
+    let unsent_bytes = || log.readable_bytes(cursor.next_offset, leading.end_for(stream.broker));
+    !is_committed(cursor, leading)
+        && log.holds_in_memory(cursor.next_offset)
+        && in_flight.lets_pass(cursor.in_flight_bytes + unsent_bytes())
 }
 
 fn header(cursor: &Cursor, leading: &Leading) -> DataHead {

@@ -9,6 +9,7 @@
 //!
 //! *Invariants*: a stream without bytes in flight may always send, so that even an empty window only slows it down.
 //! Committed records leave a part of the window to new ones, because the follower writes them as background work.
+//! Quiet partitions pass a full window. Their bytes have a small allowance of their own, and take no room from the others.
 
 use std::ops::{AddAssign, SubAssign};
 
@@ -24,23 +25,43 @@ pub(crate) struct InFlight {
     pub(crate) bytes: usize,
     /// The part of `bytes` that was committed before it was sent.
     copy_bytes: usize,
+    /// The part of `bytes` that has passed the full window.
+    passing_bytes: usize,
 }
 
 impl InFlight {
     pub(crate) fn new(bytes: usize, is_copy: bool) -> InFlight {
-        InFlight { bytes, copy_bytes: if is_copy { bytes } else { 0 } }
+        InFlight { bytes, copy_bytes: if is_copy { bytes } else { 0 }, passing_bytes: 0 }
+    }
+
+    pub(crate) fn passing(bytes: usize) -> InFlight {
+        InFlight { bytes, copy_bytes: 0, passing_bytes: bytes }
+    }
+
+    /// Whether a partition may pass the full window, if it has this many bytes in flight or unsent. It must leave half of
+    /// the allowance's rest, so that a flood over many partitions does not shut out quieter ones.
+    pub(crate) fn lets_pass(self, partition_bytes: usize) -> bool {
+        self.passing_bytes + 2 * partition_bytes <= limits::REPLICA_PASSING_BYTES
+    }
+
+    fn window_bytes(self) -> usize {
+        self.bytes - self.passing_bytes
     }
 }
 
 impl AddAssign for InFlight {
     fn add_assign(&mut self, more: InFlight) {
-        *self = InFlight { bytes: self.bytes + more.bytes, copy_bytes: self.copy_bytes + more.copy_bytes };
+        self.bytes += more.bytes;
+        self.copy_bytes += more.copy_bytes;
+        self.passing_bytes += more.passing_bytes;
     }
 }
 
 impl SubAssign for InFlight {
     fn sub_assign(&mut self, less: InFlight) {
-        *self = InFlight { bytes: self.bytes - less.bytes, copy_bytes: self.copy_bytes - less.copy_bytes };
+        self.bytes -= less.bytes;
+        self.copy_bytes -= less.copy_bytes;
+        self.passing_bytes -= less.passing_bytes;
     }
 }
 
@@ -86,7 +107,7 @@ impl SendWindow {
     pub(crate) fn room(&self, in_flight: InFlight) -> usize {
         debug_assert!(in_flight.copy_bytes <= in_flight.bytes, "copies are a part of the bytes in flight");
         let excess_bytes = in_flight.copy_bytes.saturating_sub(self.copy_bytes_max());
-        self.bytes.max(1).saturating_sub(in_flight.bytes - excess_bytes)
+        self.bytes.max(1).saturating_sub(in_flight.window_bytes() - excess_bytes)
     }
 
     /// As [`Self::room`], for records that are committed already.
@@ -111,13 +132,13 @@ impl SendWindow {
     }
 
     /// Whether the follower must be told now that its latest grant is obeyed.
-    pub(crate) fn has_obeyed(&self, in_flight_bytes: usize) -> bool {
-        self.unconfirmed_grant.is_some() && in_flight_bytes <= self.bytes
+    pub(crate) fn has_obeyed(&self, in_flight: InFlight) -> bool {
+        self.unconfirmed_grant.is_some() && in_flight.window_bytes() <= self.bytes
     }
 
     /// The number of the grant that the follower must be told is obeyed now.
-    pub(crate) fn take_obeyed(&mut self, in_flight_bytes: usize) -> Option<u32> {
-        if self.has_obeyed(in_flight_bytes) { self.unconfirmed_grant.take() } else { None }
+    pub(crate) fn take_obeyed(&mut self, in_flight: InFlight) -> Option<u32> {
+        if self.has_obeyed(in_flight) { self.unconfirmed_grant.take() } else { None }
     }
 
     /// Called when batches are sent. Returns the need that the follower must be told of. Needs are powers of two, so
@@ -168,11 +189,22 @@ mod tests {
     }
 
     #[test]
+    fn passing_bytes_take_no_room_and_always_leave_some_allowance_to_quieter_partitions() {
+        let (mut window, mut in_flight) = (granted(MIB), new(MIB - 1));
+        while in_flight.lets_pass(16 << 10) {
+            in_flight += InFlight::passing(16 << 10);
+        }
+        assert_eq!(in_flight.passing_bytes, 48 << 10);
+        assert!(in_flight.lets_pass(8 << 10));
+        assert_eq!((window.room(in_flight), window.take_obeyed(in_flight)), (1, Some(1)));
+    }
+
+    #[test]
     fn an_older_follower_gets_the_window_of_its_hello_and_no_new_entries() {
         let sizes = [None, Some(0), Some(2 << 20), Some(u32::MAX)].map(|bytes| SendWindow::fixed(bytes).room(new(0)));
         assert_eq!(sizes, [16 * MIB, MIB / 2, 2 * MIB, 16 * MIB]);
         let mut window = SendWindow::fixed(None);
-        assert_eq!((window.on_sent(16 * MIB, Monotonic(0)), window.take_obeyed(0)), (None, None));
+        assert_eq!((window.on_sent(16 * MIB, Monotonic(0)), window.take_obeyed(new(0))), (None, None));
     }
 
     #[test]
@@ -190,7 +222,7 @@ mod tests {
     #[test]
     fn a_grant_is_obeyed_only_when_the_bytes_in_flight_fit() {
         let mut window = granted(MIB);
-        assert_eq!([2 * MIB, MIB, MIB].map(|bytes| window.take_obeyed(bytes)), [None, Some(1), None]);
+        assert_eq!([2 * MIB, MIB, MIB].map(|bytes| window.take_obeyed(new(bytes))), [None, Some(1), None]);
     }
 
     #[test]

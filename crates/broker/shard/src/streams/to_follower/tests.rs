@@ -59,7 +59,7 @@ fn offsets_wait_for_a_frame_unless_a_client_waits_for_them() {
 /// Lowers the window below the bytes in flight, and lets the follower acknowledge them.
 fn acknowledge_after_a_lower_grant(stream: &StreamToFollower, is_copy: bool) {
     stream.on_grant(WindowGrant { number: 1, bytes: 8192 });
-    assert_eq!(stream.window.borrow_mut().take_obeyed(0), Some(1));
+    assert_eq!(stream.window.borrow_mut().take_obeyed(InFlight::default()), Some(1));
     stream.state.borrow_mut().on_sent(ID, 10, InFlight::new(6000, is_copy));
     stream.on_grant(WindowGrant { number: 2, bytes: 4096 });
     send(stream);
@@ -77,7 +77,7 @@ fn the_ack_that_makes_the_bytes_in_flight_fit_a_lower_grant_causes_a_frame() {
 fn an_ack_within_an_obeyed_window_causes_no_frame() {
     let after_the_ack = wait_after(|stream| {
         stream.on_grant(WindowGrant { number: 1, bytes: 8192 });
-        assert_eq!(stream.window.borrow_mut().take_obeyed(0), Some(1));
+        assert_eq!(stream.window.borrow_mut().take_obeyed(InFlight::default()), Some(1));
         stream.state.borrow_mut().on_sent(ID, 10, InFlight::new(6000, true));
         send(stream);
         stream.on_ack(ID, 1, 10, 10);
