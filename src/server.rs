@@ -29,6 +29,7 @@ use config::{Config, JournalBounds};
 use limits::ShardMemory;
 use mesh::MeshEnds;
 use mesh::admin_link::Link;
+use mesh::copy_links::CopyLinks;
 use mesh::disk_status::DiskStatus;
 use metrics::Metrics;
 use model::ShardId;
@@ -59,6 +60,7 @@ pub struct Setup {
     pub large_batches: LargeBatches,
     pub admin: Arc<Link>,
     pub disk_status: Arc<DiskStatus>,
+    pub copy_links: Arc<CopyLinks>,
     pub security: Arc<Security>,
 }
 
@@ -122,6 +124,7 @@ pub fn run(mut config: Config) -> ExitCode {
         config: Arc::new(config),
         admin: Arc::default(),
         disk_status: Arc::default(),
+        copy_links: Arc::default(),
     };
     // The executors open these listeners later, but their addresses are checked here: a second broker on the same ports would
     // otherwise fail on the admin port first, with a less clear error.

@@ -58,6 +58,12 @@ pub struct WriteHalf(WriteSide);
 #[must_use = "the write must be finished"]
 pub struct Unsent(Vec<u8>);
 
+impl Unsent {
+    pub fn bytes(&self) -> usize {
+        self.0.len()
+    }
+}
+
 enum ReadSide {
     Plain(PlainRead),
     Tls(TlsRead),
@@ -233,7 +239,7 @@ impl WriteHalf {
     }
 
     /// Sends the rest of a write. It fails in the same ways as [`Self::write_all_vectored`].
-    pub async fn finish_write(&mut self, unsent: Unsent) -> io::Result<()> {
+    pub async fn finish_write(&self, unsent: Unsent) -> io::Result<()> {
         match &self.0 {
             WriteSide::Plain(half) => half.write_all_vectored(&[&unsent.0]).await,
             WriteSide::Tls(half) => half.finish_write(unsent).await,
@@ -290,6 +296,10 @@ pub struct TcpFigures {
     pub round_trip: Duration,
     pub sent_segments: u32,
     pub retransmitted_segments: u32,
+    /// The bytes that the kernel has taken from this half.
+    pub written_bytes: usize,
+    /// The part of `written_bytes` that no longer loads the link: it has arrived, or waits for a peer that does not read.
+    pub delivered_bytes: usize,
 }
 
 #[cfg(test)]

@@ -85,6 +85,7 @@ impl Cluster {
             stop,
             shards: SHARDS,
             large_batches: LargeBatches::new(u64::MAX, SHARDS),
+            copy_links: Arc::default(),
             admin: Arc::default(),
             disk_status: Arc::default(),
         };

@@ -141,7 +141,7 @@ impl PlainWrite {
     pub(super) fn tcp_figures(&self) -> super::TcpFigures {
         match self {
             PlainWrite::Ring(half) => half.tcp_figures(),
-            PlainWrite::Sim(_) => super::TcpFigures::default(),
+            PlainWrite::Sim(half) => half.tcp_figures(),
         }
     }
 

@@ -18,7 +18,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::Net;
-use network::Network;
+use network::{Link, Network};
 
 pub(super) use connection::{SimReadHalf, SimWriteHalf};
 pub use host::{SimAccepted, SimHost, SimListener};
@@ -110,6 +110,11 @@ impl SimNet {
     /// Packets from `from` to `to` always take `ns` longer. Healing does not change that.
     pub fn set_distance(&self, from: IpAddr, to: IpAddr, ns: u64) {
         lock(&self.0).distances.insert((from, to), ns);
+    }
+
+    /// From now on the host `to` takes this long to receive a KiB, from all hosts together. Healing does not change that.
+    pub fn limit_rate(&self, to: IpAddr, ns_per_kib: u64) {
+        lock(&self.0).links.insert(to, Link { ns_per_kib, busy_until_ns: 0 });
     }
 
     /// From now on every SRV lookup of the host `asker` finds these targets.

@@ -318,7 +318,17 @@ impl RingWriteHalf {
         let (fd, into) = (self.connection.fd(), (&raw mut info).cast());
         // SAFETY: the kernel writes at most `bytes` into `info`. If the call fails, the figures stay zero.
         unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, into, &raw mut bytes) };
+        let mut queued_bytes: libc::c_int = 0;
+        // SAFETY: the kernel writes one integer: the bytes that are unsent or unacknowledged.
+        unsafe { libc::ioctl(fd, libc::TIOCOUTQ, &raw mut queued_bytes) };
+        // The peer may delay its ack for the last segment.
+        let undelivered_bytes = match info.tcpi_snd_wnd < info.tcpi_snd_mss {
+            true => 0,
+            false => queued_bytes.cast_unsigned().saturating_sub(info.tcpi_snd_mss),
+        };
         TcpFigures {
+            written_bytes: self.sent_bytes.get(),
+            delivered_bytes: self.sent_bytes.get().saturating_sub(undelivered_bytes as usize),
             round_trip: Duration::from_micros(info.tcpi_rtt.into()),
             sent_segments: info.tcpi_data_segs_out,
             // The peer had these segments already, so they were late and not lost.
@@ -358,5 +368,18 @@ mod tests {
         assert_eq!(sizes(), (100_000, before.1));
         write.set_buffers(0, 20_000);
         assert_eq!(sizes(), (100_000, 40_000));
+    }
+
+    #[test]
+    fn bytes_that_wait_for_a_peer_that_does_not_read_count_as_delivered() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (_, write) = split(std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap().into()).unwrap();
+        let written_bytes = write.offer(&[&vec![7; 16 << 20]]);
+        assert_eq!(write.tcp_figures().written_bytes, written_bytes);
+        let deadline = std::time::Instant::now() + Duration::from_secs(30);
+        while write.tcp_figures().delivered_bytes < written_bytes {
+            assert!(std::time::Instant::now() < deadline, "{:?}", write.tcp_figures());
+            std::thread::yield_now();
+        }
     }
 }

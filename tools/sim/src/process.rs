@@ -127,6 +127,7 @@ impl Broker {
                 large_batches: LargeBatches::new(u64::MAX, shards),
                 admin: Arc::default(),
                 disk_status: Arc::default(),
+                copy_links: Arc::default(),
                 security,
             };
             let earlier = Running::newest_image([&self.running]);

@@ -6,6 +6,7 @@ mod deletion;
 mod drives;
 mod failures;
 mod full_disk;
+mod links;
 mod logins;
 mod operator;
 mod pipelining;

@@ -7,11 +7,13 @@
 //! of a memory budget until the reply.
 //! *Modules*: `message` defines the calls, `meter` charges their time to a client's quota, and `admin_link` connects
 //! the executors to the admin thread. A `feed` carries new records to a consumer's connection without a call.
+//! In `copy_links`, the shards take turns at copying to a follower.
 //! *Why* not a queue for each pair of executors: memory and tasks would grow with the square of the cores.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod admin_link;
+pub mod copy_links;
 pub mod disk_status;
 pub mod feed;
 pub mod message;

@@ -10,6 +10,7 @@ use config::Config;
 use config::running::Running;
 use futures_lite::future::or;
 use limits::{ShardMemory, StoredMemory};
+use mesh::copy_links::CopyLinks;
 use mesh::disk_status::DiskStatus;
 use mesh::message::{AwaitCurrent, Call, Core, MetadataRequest, ShardRequest, SharedImage};
 use mesh::{Mesh, ReplyFuture};
@@ -32,6 +33,7 @@ pub struct Host {
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,
     pub disk_status: Arc<DiskStatus>,
+    pub copy_links: Arc<CopyLinks>,
     pub store: Option<remote_store::Store>,
 }
 
@@ -44,6 +46,7 @@ pub struct Context {
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,
     pub(crate) disk_status: Arc<DiskStatus>,
+    pub(crate) copy_links: Arc<CopyLinks>,
     /// `None` without `--remote-storage`.
     pub store: Option<remote_store::Store>,
     /// The shard's share of the memory, by purpose.
@@ -56,7 +59,7 @@ pub struct Context {
 
 impl Context {
     pub(super) fn new(host: Host, me: BrokerId, image: SharedImage) -> Context {
-        let Host { id, shards, rt, mesh, config, metrics, disk_status, store } = host;
+        let Host { id, shards, rt, mesh, config, metrics, disk_status, copy_links, store } = host;
         let memory = ShardMemory::new(rt.memory_bytes(), shards);
         let budgets = Budgets::new(rt.clone(), StoredMemory::new(rt.memory_bytes(), shards));
         let map = ShardMap::local(&image, me, shards);
@@ -70,6 +73,7 @@ impl Context {
             config,
             metrics,
             disk_status,
+            copy_links,
             store,
             memory,
             budgets,

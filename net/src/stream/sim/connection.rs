@@ -10,12 +10,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use rand::RngExt;
 
 use super::network::{ConnectionId, Network, Side, wake};
 use super::{Shared, lock};
+use crate::stream::TcpFigures;
 
 const SMALL_PACKET_BYTES_MAX: usize = 1500;
 
@@ -90,6 +92,7 @@ pub(super) struct End {
     pub(super) is_held_back: bool,
     /// Number of bytes that this endpoint has written and the peer has not acknowledged.
     outstanding: usize,
+    written_bytes: usize,
     /// Number of bytes that this endpoint has read but not yet acknowledged.
     unacknowledged: usize,
     reader: Option<Waker>,
@@ -109,6 +112,7 @@ impl End {
             blocked_since_ns: None,
             is_held_back: false,
             outstanding: 0,
+            written_bytes: 0,
             unacknowledged: 0,
             reader: None,
             writer: None,
@@ -222,6 +226,7 @@ impl Network {
         }
         let taken = if is_piece { self.dice.random_range(1..=room) } else { room };
         end.outstanding += taken;
+        end.written_bytes += taken;
         self.dispatch(id, 1 - side, Packet::Data(Bytes::copy_from_slice(&bytes[..taken])));
         Poll::Ready(Ok(taken))
     }
@@ -382,6 +387,21 @@ impl SimWriteHalf {
             }
         }
         Ok(())
+    }
+
+    pub(in crate::stream) fn tcp_figures(&self) -> TcpFigures {
+        let network = lock(&self.0.shared);
+        let Some(connection) = network.connections.get(&self.0.id) else { return TcpFigures::default() };
+        let (own, peer) = (&connection.ends[self.0.side], &connection.ends[1 - self.0.side]);
+        let one_way_ns = |from: &End, to: &End| {
+            network.options.latency_min_ns + network.distances.get(&(from.address.ip(), to.address.ip())).unwrap_or(&0)
+        };
+        TcpFigures {
+            round_trip: Duration::from_nanos(one_way_ns(own, peer) + one_way_ns(peer, own)),
+            written_bytes: own.written_bytes,
+            delivered_bytes: own.written_bytes - (own.outstanding - peer.incoming.arrived.len()),
+            ..TcpFigures::default()
+        }
     }
 
     pub(in crate::stream) fn shutdown(&self) {

@@ -42,6 +42,12 @@ pub(super) struct Host {
     next_port: u16,
 }
 
+/// The link on which a host receives. The data of all its connections waits in one queue.
+pub(super) struct Link {
+    pub(super) ns_per_kib: u64,
+    pub(super) busy_until_ns: u64,
+}
+
 pub(super) struct Backlog {
     pub(super) waiting: VecDeque<(ConnectionId, SocketAddr)>,
     pub(super) waiting_max: usize,
@@ -93,6 +99,8 @@ pub(super) struct Network {
     pub(super) losses: BTreeMap<(IpAddr, IpAddr), u32>,
     /// For each direction between distant hosts: its fixed latency, in ns.
     pub(super) distances: BTreeMap<(IpAddr, IpAddr), u64>,
+    /// The hosts that receive at a limited rate.
+    pub(super) links: BTreeMap<IpAddr, Link>,
     /// For each host: the answer to its SRV lookups.
     pub(super) services: BTreeMap<IpAddr, Vec<SocketAddr>>,
     events: BTreeSet<(u64, u64, Event)>,
@@ -116,6 +124,7 @@ impl Network {
             delays: BTreeMap::new(),
             losses: BTreeMap::new(),
             distances: BTreeMap::new(),
+            links: BTreeMap::new(),
             services: BTreeMap::new(),
             events: BTreeSet::new(),
         }
@@ -302,7 +311,12 @@ impl Network {
     pub(super) fn dispatch(&mut self, id: ConnectionId, to: Side, packet: Packet) {
         let Some(connection) = self.connections.get(&id) else { return };
         let [from_ip, to_ip] = [1 - to, to].map(|side| connection.ends[side].address.ip());
-        let due_ns = self.now_ns + self.travel_ns(from_ip, to_ip);
+        let mut sent_ns = self.now_ns;
+        if let (Some(link), Packet::Data(bytes)) = (self.links.get_mut(&to_ip), &packet) {
+            sent_ns = sent_ns.max(link.busy_until_ns) + bytes.len() as u64 * link.ns_per_kib / 1024;
+            link.busy_until_ns = sent_ns;
+        }
+        let due_ns = sent_ns + self.travel_ns(from_ip, to_ip);
         self.send(id, to, due_ns, packet);
     }
 

@@ -3,7 +3,8 @@
 //! *Invariants*: each stream has one read at a time, and the next read begins only after the bytes of the last one are
 //! sent. So even a follower that is a day behind takes little memory. No limit of bytes per second applies to a
 //! follower that producers wait for.
-//! *Not here*: sending (`send`), how many chunks may be in flight (`pipeline`), the broker's limits (`throttle`).
+//! *Not here*: sending, and turns on the link (`send`), how many chunks may be in flight (`pipeline`), the
+//! broker's limits (`throttle`).
 //!
 //! Each stream copies two added replicas at a time, and existing replicas that have fallen out of sync come first.
 //! The throttle is lifted for a replica that is within `replica.lag.time.max.ms` of the leader but cannot close the

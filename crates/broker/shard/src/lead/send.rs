@@ -2,14 +2,18 @@
 //!
 //! *Invariants*: each frame is one write, straight from the logs' memory; only what the socket does not take at once is
 //! copied. Batches are read only when there is room for them, in the frame and in the stream's window. Only a
-//! quiet partition passes a full window, so that its producers do not wait for the acks of a flood.
+//! quiet partition passes a full window, so that its producers do not wait for the acks of a flood. Each chunk of a
+//! copy also needs a turn on the link (`turns`), unless producers wait for it or its replica is asynchronous.
+
+mod turns;
 
 use std::io;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use cluster::peer::replica::{DataHead, EntryWriter, LeaderFrame};
-use model::{Monotonic, PartitionId};
+use futures_lite::future::or;
+use model::{BrokerId, Monotonic, PartitionId};
 use net::peer_frame;
 use net::stream::{TcpFigures, Unsent, WriteHalf};
 use smallvec::SmallVec;
@@ -20,6 +24,7 @@ use crate::replicas::{Leading, LocalReplica, Role, Table};
 use crate::streams::StreamToFollower;
 use crate::streams::send_window::InFlight;
 use crate::streams::to_follower::{Cursor, Notice, State as StreamState, Urgency};
+use turns::Turns;
 
 /// Records that were read from the disk, with their partition and session.
 type DiskChunk = (PartitionId, u32, ReadDone);
@@ -27,11 +32,13 @@ type DiskChunk = (PartitionId, u32, ReadDone);
 /// Sends for as long as the stream lives.
 pub(super) async fn run(leaders: Rc<Leaders>, stream: Rc<StreamToFollower>, mut writer: WriteHalf) {
     let (mut entries, mut segments) = (EntryWriter::default(), CountedSegments::default());
+    let link = leaders.cx.copy_links.to(stream.broker, writer.tcp_figures().round_trip);
+    let mut turns = Turns::new(leaders.cx.rt.clone(), link);
     while !stream.is_over.get() {
-        stream.until_frame_is_due(&leaders.cx.rt).await;
+        or(turns.until_granted(&writer), stream.until_frame_is_due(&leaders.cx.rt)).await;
         // Yield, so that batches that other tasks are about to append go into the same write.
         leaders.cx.rt.yield_now().await;
-        if let Err(error) = leaders.send_frames(&stream, &mut entries, &mut writer).await {
+        if let Err(error) = leaders.send_frames(&stream, &mut entries, &mut turns, &mut writer).await {
             tracing::info!("replication to broker {} ended: {error}", stream.broker.0);
             stream.end();
         }
@@ -70,13 +77,15 @@ impl Leaders {
         &self,
         stream: &StreamToFollower,
         entries: &mut EntryWriter,
+        turns: &mut Turns,
         writer: &mut WriteHalf,
     ) -> io::Result<()> {
         while !stream.is_over.get()
-            && let Some(unsent) = self.begin_frame(stream, entries, writer)?
+            && let Some(unsent) = self.begin_frame(stream, entries, turns, writer)?
         {
             entries.clear(limits::REPLICA_FRAME_BYTES);
-            writer.finish_write(unsent).await?;
+            turns.on_frame(writer, &unsent);
+            or(writer.finish_write(unsent), turns.while_blocked(writer)).await?;
         }
         Ok(())
     }
@@ -86,13 +95,18 @@ impl Leaders {
         &self,
         stream: &StreamToFollower,
         entries: &mut EntryWriter,
+        turns: &mut Turns,
         writer: &mut WriteHalf,
     ) -> io::Result<Option<Unsent>> {
         let table = self.replicas.table();
+        let gets_turn = |id| match table.get(id).map(|replica| &replica.role) {
+            Some(Role::Leader(leading)) if takes_turns(leading, stream.broker) => turns.take(),
+            Some(_) | None => true,
+        };
         // A frame takes runs of whole batches, but pages end anywhere.
-        let from_disk = stream.take_disk_chunk().map(|chunk| (chunk.2.records.joined(), chunk));
+        let from_disk = stream.take_disk_chunk(gets_turn).map(|chunk| (chunk.2.records.joined(), chunk));
         let mut frame = LeaderFrame::new(entries);
-        self.fill_frame(stream, &table, from_disk.as_ref(), &mut frame);
+        self.fill_frame(stream, &table, from_disk.as_ref(), turns, &mut frame);
         if frame.bytes() == 0 {
             return Ok(None);
         }
@@ -108,6 +122,7 @@ impl Leaders {
         stream: &StreamToFollower,
         table: &'a Table,
         from_disk: Option<&'a (Bytes, DiskChunk)>,
+        turns: &mut Turns,
         frame: &mut LeaderFrame<'a>,
     ) {
         let (state, window) = (&mut *stream.state.borrow_mut(), &mut *stream.window.borrow_mut());
@@ -137,7 +152,7 @@ impl Leaders {
                     copy_bytes: window.copy_room(state.in_flight),
                 },
             };
-            match self.add_batches((id, &cursor), (log, leading), stream, room, frame) {
+            match self.add_batches((id, &cursor), (log, leading), stream, room, turns, frame) {
                 Added::Batches { next_offset, sent, is_all } => {
                     state.on_sent(id, next_offset, sent);
                     counted += sent;
@@ -172,6 +187,7 @@ impl Leaders {
         (log, leading): (&'a Log, &Leading),
         stream: &StreamToFollower,
         room: Room,
+        turns: &mut Turns,
         frame: &mut LeaderFrame<'a>,
     ) -> Added {
         let end_offset = leading.end_for(stream.broker);
@@ -187,6 +203,11 @@ impl Leaders {
         };
         let must_wait = window_room == 0 || urgency.obeys_throttles() && self.is_throttled(stream.broker);
         if must_wait || !log.holds_in_memory(cursor.next_offset) {
+            return Added::OnDisk(urgency);
+        }
+        // A small rest needs no turn, so that a quiet partition is soon in sync again.
+        let is_large = || log.readable_bytes(cursor.next_offset, end_offset) > limits::REPLICA_PASSING_BYTES / 2;
+        if is_copy && takes_turns(leading, stream.broker) && is_large() && !turns.take() {
             return Added::OnDisk(urgency);
         }
         let before = frame.bytes();
@@ -282,6 +303,13 @@ fn led<'a>(table: &'a Table, id: PartitionId, cursor: &Cursor) -> Option<(&'a Lo
 /// Whether the follower's next record is committed, so that sending it is a copy.
 fn is_committed(cursor: &Cursor, leading: &Leading) -> bool {
     cursor.next_offset < leading.leader.offsets().high_watermark().0
+}
+
+/// Whether the follower's copies take turns on the link. An asynchronous replica gets nothing but copies, mostly over a long
+/// link that only many connections at once can fill. Throttles limit it.
+fn takes_turns(leading: &Leading, follower: BrokerId) -> bool {
+    let status = leading.leader.replica_status();
+    !status.waits_for(follower) && !status.is_asynchronous(follower)
 }
 
 /// Whether the partition has new records, and so few that they may pass the full window.

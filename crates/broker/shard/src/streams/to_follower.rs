@@ -143,7 +143,7 @@ impl StreamToFollower {
             broker_epoch,
             version,
             window: RefCell::new(window),
-            travelling_chunks: round_trip.div_duration_f32(limits::ROUND_TRIP_PER_CHUNK) as usize,
+            travelling_chunks: mesh::copy_links::travelling_chunks(round_trip),
             serves_reads,
             state: RefCell::default(),
             traffic: Traffic::default(),
@@ -305,10 +305,13 @@ impl StreamToFollower {
         }
     }
 
-    /// The records that were read from the disk, if the window has room for them.
-    pub(crate) fn take_disk_chunk(&self) -> Option<(PartitionId, u32, ReadDone)> {
+    /// The records that were read from the disk, if the window has room for them and their partition then `gets_turn`.
+    pub(crate) fn take_disk_chunk(
+        &self,
+        gets_turn: impl FnOnce(PartitionId) -> bool,
+    ) -> Option<(PartitionId, u32, ReadDone)> {
         let state = &mut *self.state.borrow_mut();
-        state.disk_chunk.take_if(|_| self.window.borrow().copy_room(state.in_flight) > 0)
+        state.disk_chunk.take_if(|(id, ..)| self.window.borrow().copy_room(state.in_flight) > 0 && gets_turn(*id))
     }
 
     /// The follower has changed the window. The partitions that the old window held back may go on.
