@@ -39,7 +39,7 @@ pub const PAGE_BYTES: u64 = 256 << 10;
 const INDEXES_MAX: usize = 64;
 const INDEXES_PART: usize = 8;
 /// Uploads get this part of the cache's base size in addition, for their read-ahead and the pages that two blocks share.
-const UPLOADS_PART: usize = 8;
+const UPLOADS_PART: usize = 16;
 
 /// A shard's read cache. Cheap to clone; every clone is the same cache.
 #[derive(Clone)]

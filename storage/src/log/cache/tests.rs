@@ -74,20 +74,20 @@ fn an_upload_uses_the_pages_of_consumers_but_neither_evicts_them_nor_makes_the_c
     const PAGE: usize = PAGE_BYTES as usize;
     let (sim, cache, [consumed, written]) = rig();
     let upload = |source: &Source| Source { work: Some(Work::Upload), ..source.clone() };
-    cache.resize(8 * PAGE, 1 << 30);
+    cache.resize(16 * PAGE, 1 << 30);
     cache.on_flushed(&written.file, 0..written.end, |_| None);
-    for index in 0..8 {
+    for index in 0..16 {
         sim_block_on(&sim, cache.page(&consumed, index)).expect("read");
     }
     for index in (0..PAGES).chain(0..PAGES) {
         sim_block_on(&sim, cache.page(&upload(&written), index)).expect("read");
         assert!(is_there(&cache, &upload(&written), index), "the next block begins in this page");
     }
-    assert!((0..8).all(|index| is_there(&cache, &upload(&consumed), index) && is_there(&cache, &consumed, index)));
+    assert!((0..16).all(|index| is_there(&cache, &upload(&consumed), index) && is_there(&cache, &consumed, index)));
     assert!(!cache.state.borrow().growth.keeps_written());
     assert_eq!((cache.grown_bytes(), cache.upload_bytes()), (0, PAGE));
     drop(written);
-    cache.resize(8 * PAGE, 0);
+    cache.resize(16 * PAGE, 0);
     assert_eq!(cache.upload_bytes(), 0);
 }
 
