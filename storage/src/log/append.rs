@@ -165,7 +165,7 @@ impl Log {
         let active = self.segments.active();
         let bytes_after = active.bytes + header.batch_bytes as u64;
         // A segment of unknown age is rolled: otherwise its age would begin anew with every restart.
-        let has_span = |begun: Begun| begun.span_ms(header.max_timestamp, now_ms) > self.config.segment_ms;
+        let has_span = |begun: Begun| begun.span_ms(header.max_timestamp, now_ms) > active.age_max_ms(&self.config);
         let is_old = active.begun.is_none_or(has_span);
         let has_many_aborts = header.is_transactional() && self.aborts.wants_roll(active, &self.producers);
         active.bytes > 0

@@ -15,6 +15,8 @@ pub struct LogConfig {
     pub segment_bytes: u64,
     /// A segment whose first record is older than this is rolled (`segment.ms`).
     pub segment_ms: i64,
+    /// Each segment is rolled earlier by a time of its own, which is less than this (`segment.jitter.ms`).
+    pub segment_jitter_ms: i64,
     /// Number of log bytes between two index entries (`index.interval.bytes`).
     pub index_interval_bytes: u64,
     /// How long records are kept; `None`: without limit (`retention.ms`).
@@ -43,6 +45,7 @@ impl Default for LogConfig {
         LogConfig {
             segment_bytes: 1 << 30,
             segment_ms: 7 * 24 * 3_600_000,
+            segment_jitter_ms: 0,
             index_interval_bytes: 4096,
             retention_ms: Some(7 * 24 * 3_600_000),
             retention_bytes: None,

@@ -146,7 +146,7 @@ impl Log {
     fn roll_if_due(&mut self, now_ms: i64) {
         let active = self.segments.active();
         let age_ms = if active.in_use || self.config.is_tiered { active.age_ms(now_ms) } else { 0 };
-        let is_due = age_ms > self.config.segment_ms || self.aborts.wants_roll(active, &self.producers);
+        let is_due = age_ms > active.age_max_ms(&self.config) || self.aborts.wants_roll(active, &self.producers);
         let is_over = active.newest_ms().is_some_and(|newest| self.retention.is_expired(newest, &self.config));
         let may_go = is_over && self.retention.limit_offset >= self.log_end_offset;
         if self.may_roll_by_time() && ((is_due && !self.segments.is_sealing_late()) || may_go) {

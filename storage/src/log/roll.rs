@@ -5,7 +5,10 @@
 //! offset is not known in advance; if there is no such file, the segment's first flush creates one under its own name.
 //! *Not here*: when a segment is full (append), the rename (name), sealing the previous segment (seal).
 
+use std::hash::{Hash, Hasher};
 use std::rc::Rc;
+
+use siphasher::sip::SipHasher13;
 
 use super::file::{FileState, SegmentFile};
 use super::maintenance::StepError;
@@ -28,8 +31,8 @@ pub(super) struct PrepareFile {
 }
 
 impl PrepareFile {
-    /// Returns a step that prepares the next segment's file once the active segment is half full. A log without new
-    /// batches needs no such file.
+    /// Returns a step that prepares the next segment's file once the active segment is half full, or has more than half
+    /// of its age. A log without new batches needs no such file.
     pub(super) fn plan_if_due(
         segments: &Segments,
         is_prepared: bool,
@@ -37,9 +40,9 @@ impl PrepareFile {
         config: &LogConfig,
     ) -> Option<PrepareFile> {
         let active = segments.active();
-        let is_near = active.in_use && active.bytes >= config.segment_bytes / 2;
+        let is_near = || active.bytes >= config.segment_bytes / 2 || active.is_aging(config);
         // The log's first flush creates the directory.
-        if !is_near || is_prepared || !active.file.dir.is_made() {
+        if is_prepared || !active.in_use || !is_near() || !active.file.dir.is_made() {
             return None;
         }
         if segments.iter().any(|segment| segment.file.place.get() == FileState::Prepared) {
@@ -100,6 +103,34 @@ impl Log {
     pub(super) fn may_roll_by_time(&self) -> bool {
         let is_durable = self.flush.durable_end_offset() == self.log_end_offset;
         self.segments.active().bytes > 0 && is_durable && self.segments.truncating_to().is_none()
+    }
+}
+
+impl Segment {
+    /// The age beyond which the segment is rolled: `segment.ms` less the segment's own jitter, as in Kafka.
+    #[inline]
+    pub(super) fn age_max_ms(&self, config: &LogConfig) -> i64 {
+        config.segment_ms - self.draw_below(config.segment_jitter_ms.min(config.segment_ms))
+    }
+
+    /// Whether the last batch came late enough in the segment's life to prepare the next file. That point lies between
+    /// a half and five sixths of the life, so that logs which roll together do not also prepare together.
+    fn is_aging(&self, config: &LogConfig) -> bool {
+        let Some(begun) = self.begun else { return false };
+        let age_ms = begun.age_ms(self.seen_ms).max(begun.span_ms(self.max_timestamp.unwrap_or(-1), self.seen_ms));
+        let age_max_ms = self.age_max_ms(config);
+        age_ms > age_max_ms / 2 && age_ms > age_max_ms / 2 + self.draw_below(age_max_ms / 3)
+    }
+
+    /// A number that differs between segments, and is the same for one segment in every run. It is 0 if `bound` is.
+    #[inline]
+    fn draw_below(&self, bound: i64) -> i64 {
+        if bound <= 0 {
+            return 0;
+        }
+        let mut hasher = SipHasher13::new();
+        (self.file.dir.as_os_str(), self.base_offset).hash(&mut hasher);
+        hasher.finish().cast_signed().rem_euclid(bound)
     }
 }
 

@@ -230,6 +230,11 @@ settings! {
         log_retention_ms: Option<i64> = "log.retention.ms", Kind::LongOrMinusOne(at_least(1)), None;
         /// The age at which the active segment is rolled, in hours.
         log_roll_hours: i32 = "log.roll.hours", Kind::Int(at_least(1)), Some("168");
+        /// The most by which a segment is rolled before its age is reached, in hours.
+        log_roll_jitter_hours: i32 = "log.roll.jitter.hours", Kind::Int(at_least(0)), Some("0");
+        /// The most by which a segment is rolled before its age is reached, in milliseconds. It overrides
+        /// `log.roll.jitter.hours`.
+        log_roll_jitter_ms: Option<i64> = "log.roll.jitter.ms", Kind::Long(at_least(0)), None;
         /// The age at which the active segment is rolled, in milliseconds. It overrides `log.roll.hours`.
         log_roll_ms: Option<i64> = "log.roll.ms", Kind::Long(at_least(1)), None;
         /// Bytes per second that the scrubber reads from each data directory to find damage, in all shards together.

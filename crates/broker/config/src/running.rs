@@ -49,6 +49,7 @@ const CHANGEABLE: &[&str] = &[
     "log.message.timestamp.type",
     "log.retention.bytes",
     "log.retention.ms",
+    "log.roll.jitter.ms",
     "log.roll.ms",
     "log.scrub.bytes.per.second",
     "log.scrub.interval.ms",

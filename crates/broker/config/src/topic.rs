@@ -157,7 +157,7 @@ pub const TABLE: &[TopicSetting] = &[
     row("segment.index.bytes", Kind::Int(at_least(4)), Some("10485760"), &["log.index.size.max.bytes"],
         Status::Stored, "The largest index of a segment, in bytes."),
     row("segment.jitter.ms", Kind::Long(at_least(0)), Some("0"), &["log.roll.jitter.ms", "log.roll.jitter.hours"],
-        Status::Stored, "By how much rolls by age are spread, in milliseconds."),
+        Status::Acts, "Each segment is rolled up to this long before `segment.ms`, in milliseconds, so that partitions do not roll together."),
     row("segment.ms", Kind::Long(at_least(1)), Some("604800000"), &["log.roll.ms", "log.roll.hours"],
         Status::Acts, "The age at which the active segment is rolled, in milliseconds."),
     row("unclean.leader.election.enable", Kind::Bool, Some("false"), &["unclean.leader.election.enable"],
@@ -257,6 +257,8 @@ pub struct TopicConfig {
     pub segment_bytes: u64,
     /// The age at which the active segment is rolled, in milliseconds.
     pub segment_ms: i64,
+    /// The most by which a segment is rolled before that age, in milliseconds.
+    pub segment_jitter_ms: i64,
     /// `None` if the topic is not tiered.
     pub tiering: Option<Tiering>,
     /// `remote.log.delete.inherited`. It also applies after tiering was switched off.
@@ -332,6 +334,7 @@ pub fn effective(overrides: &Overrides, broker: &BrokerConfig) -> TopicConfig {
             .unwrap_or_else(|| or("segment.bytes", broker.log_segment_bytes))
             .unsigned_abs(),
         segment_ms: given("segment.ms").unwrap_or(broker.roll_ms()).min(segment_ms_max),
+        segment_jitter_ms: given("segment.jitter.ms").unwrap_or(broker.roll_jitter_ms()),
         tiering: is_tiered(overrides).then(|| Tiering::of(overrides, broker, retention_ms, retention_bytes)),
         deletes_inherited: deletes_inherited(overrides),
     }

@@ -103,6 +103,44 @@ fn a_restart_does_not_reset_the_age_of_a_segment() {
     assert_eq!(rig.log().offsets().log_start_offset, 9, "and deleted 20 h after its last record");
 }
 
+/// Appends a batch every second. Returns for each of 20 segments the number of its batches, and how many it had when
+/// the next file was prepared.
+fn lives(segment_jitter_ms: i64) -> (Vec<usize>, Vec<usize>) {
+    let mut rig = rig(LogConfig { segment_bytes: 1 << 20, segment_ms: 30_000, segment_jitter_ms, ..config() });
+    append(&mut rig, 1);
+    let life = |count| {
+        let (mut batches, mut unprepared) = (0, 1);
+        while segments(&rig) == count {
+            unprepared += usize::from(!rig.disk_names().iter().any(|name| name == "prepared.log"));
+            append(&mut rig, 1);
+            batches += 1;
+        }
+        (batches, unprepared)
+    };
+    (1..=20).map(life).unzip()
+}
+
+fn extremes(counts: &[usize]) -> (usize, usize) {
+    (*counts.iter().min().unwrap(), *counts.iter().max().unwrap())
+}
+
+#[test]
+fn the_jitter_shortens_each_segment_by_a_time_of_its_own() {
+    let (batches, _) = lives(20_000);
+    let (fewest, most) = extremes(&batches);
+    assert!((11..=15).contains(&fewest) && (26..=31).contains(&most), "{batches:?}");
+    assert_eq!(lives(20_000).0, batches, "every run is the same");
+    assert!(extremes(&lives(i64::MAX).0).1 > 15, "a jitter counts only up to segment.ms");
+}
+
+#[test]
+fn the_next_file_is_prepared_at_various_times_before_a_roll_by_age() {
+    let (batches, prepared_at) = lives(0);
+    let (earliest, latest) = extremes(&prepared_at);
+    assert_eq!(batches, [31; 20]);
+    assert!(earliest > 15 && earliest + 5 < latest && latest < 28, "{prepared_at:?}");
+}
+
 #[test]
 fn a_segment_that_begins_without_a_timestamp_spans_from_its_first_one() {
     let mut rig = rig(LogConfig { segment_ms: 10 * HOUR_MS, ..config() });

@@ -100,6 +100,11 @@ impl BrokerConfig {
         self.log_roll_ms.unwrap_or(i64::from(self.log_roll_hours) * 3_600_000)
     }
 
+    /// The jitter of rolls in ms, from `log.roll.jitter.ms` if it is set, otherwise from `log.roll.jitter.hours`.
+    pub(crate) fn roll_jitter_ms(&self) -> i64 {
+        self.log_roll_jitter_ms.unwrap_or(i64::from(self.log_roll_jitter_hours) * 3_600_000)
+    }
+
     pub fn read_policy(&self) -> ReadPolicy {
         match self.follower_read_policy.as_str() {
             _ if self.replica_selector_class.as_deref() == Some(LEADER_SELECTOR) => ReadPolicy::None,

@@ -180,7 +180,6 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         "segment files, their index and the space ahead of them are sized by the broker",
         &["log.index.size.max.bytes", "log.preallocate"],
     ),
-    ("rolls by age are not spread out", &["log.roll.jitter.hours", "log.roll.jitter.ms"]),
     (
         "work runs on one executor per core (--shards), not on pools of threads",
         &[

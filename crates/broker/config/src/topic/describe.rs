@@ -212,6 +212,7 @@ fn describe(setting: &'static TopicSetting, overrides: &Overrides, running: &Run
 fn in_topics_unit(synonym: &Synonym, started_with: &BrokerConfig) -> String {
     match synonym.name {
         "log.retention.minutes" | "log.retention.hours" => started_with.retention_ms().to_string(),
+        "log.roll.jitter.hours" => started_with.roll_jitter_ms().to_string(),
         "log.roll.hours" => started_with.roll_ms().to_string(),
         _ => synonym.value.clone(),
     }

@@ -130,6 +130,7 @@ fn a_topic_without_overrides_has_the_brokers_defaults() {
         retention_ms: Some(604_800_000),
         segment_bytes: 1 << 30,
         segment_ms: 604_800_000,
+        segment_jitter_ms: 0,
         tiering: None,
         deletes_inherited: false,
     };
@@ -259,9 +260,11 @@ fn a_value_derived_from_the_broker_count_is_described_with_its_default() {
 
 #[test]
 fn described_values_are_the_effective_values() {
-    let hours = [("CHRONIK_LOG_RETENTION_HOURS", "1"), ("CHRONIK_LOG_ROLL_HOURS", "2")];
+    let hours =
+        [("CHRONIK_LOG_RETENTION_HOURS", "1"), ("CHRONIK_LOG_ROLL_HOURS", "2"), ("CHRONIK_LOG_ROLL_JITTER_HOURS", "1")];
     let bytes = [("CHRONIK_MESSAGE_MAX_BYTES", "5"), ("CHRONIK_LOG_RETENTION_BYTES", "6")];
-    let on_the_topic = [("min.insync.replicas", "3"), ("segment.ms", "7"), ("retention.ms", "-1")];
+    let on_the_topic =
+        [("min.insync.replicas", "3"), ("segment.ms", "7"), ("segment.jitter.ms", "3"), ("retention.ms", "-1")];
     let not_valid = [("min.insync.replicas", "0"), ("segment.ms", "soon"), ("cleanup.policy", "compress")];
     for variables in [&[][..], &CLUSTER, &hours, &bytes] {
         for set in [&[][..], &on_the_topic, &not_valid] {
@@ -275,6 +278,7 @@ fn described_values_are_the_effective_values() {
                 ("retention.bytes", acts.retention_bytes.map_or("-1".into(), |bytes| bytes.to_string())),
                 ("retention.ms", acts.retention_ms.unwrap_or(-1).to_string()),
                 ("segment.bytes", acts.segment_bytes.to_string()),
+                ("segment.jitter.ms", acts.segment_jitter_ms.to_string()),
                 ("segment.ms", acts.segment_ms.to_string()),
                 ("cleanup.policy", "delete".into()),
             ] {

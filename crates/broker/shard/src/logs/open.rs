@@ -122,6 +122,7 @@ impl Logs {
         LogConfig {
             segment_bytes: topic.segment_bytes,
             segment_ms: topic.segment_ms,
+            segment_jitter_ms: topic.segment_jitter_ms,
             index_interval_bytes: topic.index_interval_bytes as u64,
             retention_ms: topic.tiering.map_or(topic.retention_ms, |tiering| tiering.local_retention_ms),
             retention_bytes: topic.retention_bytes,

@@ -10,8 +10,11 @@ use super::draft::Draft;
 use super::properties::{Properties, Property};
 
 /// Settings for one value, in order of precedence.
-const FAMILIES: [&[&str]; 2] =
-    [&["log.retention.ms", "log.retention.minutes", "log.retention.hours"], &["log.roll.ms", "log.roll.hours"]];
+const FAMILIES: [&[&str]; 3] = [
+    &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
+    &["log.roll.ms", "log.roll.hours"],
+    &["log.roll.jitter.ms", "log.roll.jitter.hours"],
+];
 
 /// Settings of earlier releases, each with those that replace it unless they are set themselves.
 const RENAMED: [(&str, &[&str]); 1] = [(
