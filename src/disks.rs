@@ -21,6 +21,9 @@ mod place;
 mod purge;
 mod recover;
 mod refill;
+mod relieve;
+mod report;
+mod room;
 mod settle;
 mod sizes;
 mod spread;
@@ -29,13 +32,15 @@ mod watch;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use cluster::node::Node;
+use cluster::quorum::Control;
 use futures_util::lock::Mutex;
+use metadata::controller::balancer::DiskSpace;
 use metrics::DirectoryMetrics;
-use model::PartitionId;
+use model::{Monotonic, PartitionId};
 use runtime::local::Pulse;
 use storage::data_dir::DataDir;
 use storage::data_dir::places::Places;
@@ -44,7 +49,6 @@ use uuid::Uuid;
 
 use crate::server::{Setup, World};
 
-pub(crate) use limit::Limit;
 pub(crate) use open::check_metadata_is_not_lost;
 pub(crate) use recover::Recovered;
 
@@ -52,6 +56,8 @@ pub(crate) struct Directories {
     world: World,
     setup: Setup,
     node: Rc<Node>,
+    /// Weak, because its answers to other brokers own this.
+    control: Weak<Control>,
     /// The data directories. The first holds the metadata.
     all: Vec<Directory>,
     /// Whether replicas' directories are recorded: the broker has several directories, or once had.
@@ -77,6 +83,12 @@ struct Directory {
     is_nearly_full: Cell<bool>,
     /// The free space at the last look.
     free_bytes: Cell<u64>,
+    /// The space that replicas may fill, at the last look.
+    space: Cell<Option<DiskSpace>>,
+    /// When a look last found that the disk had no room.
+    crowded_at: Cell<Option<Monotonic>>,
+    /// The index of the first directory on the same file system.
+    disk: Cell<usize>,
     /// The size of what is set aside, as of the last sweep.
     aside_bytes: Cell<u64>,
     /// The space on its file system for which no records are deleted, as of the last attempt to free some.
@@ -100,6 +112,9 @@ impl Directory {
             usage,
             is_nearly_full,
             free_bytes,
+            space: Cell::default(),
+            crowded_at: Cell::default(),
+            disk: Cell::default(),
             aside_bytes,
             exempt_bytes,
             is_refilling,

@@ -15,7 +15,7 @@ use storage::disk::Space;
 const MARGIN_PERCENT: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Limit {
+pub(super) struct Limit {
     pub(super) percent: u64,
     pub(super) deletes: bool,
 }
@@ -34,7 +34,7 @@ pub(super) enum Usage {
 }
 
 impl Limit {
-    pub(crate) fn of(config: &BrokerConfig) -> Option<Limit> {
+    pub(super) fn of(config: &BrokerConfig) -> Option<Limit> {
         let percent = u64::try_from(config.log_dir_usage_max_percent).ok()?;
         Some(Limit { percent, deletes: config.log_dir_usage_policy == "delete-oldest" })
     }
@@ -47,8 +47,8 @@ impl Limit {
         part(space, self.percent)
     }
 
-    /// The part of the space that the balancer may fill: that below the low-water mark.
-    pub(crate) fn usable(self, space: DiskSpace) -> DiskSpace {
+    /// The part of the space that moves of replicas may fill: that below the low-water mark.
+    pub(super) fn usable(self, space: DiskSpace) -> DiskSpace {
         let total_bytes = space.total_bytes / 100 * self.low_percent();
         DiskSpace { total_bytes, free_bytes: space.free_bytes.saturating_sub(space.total_bytes - total_bytes) }
     }

@@ -52,7 +52,7 @@ impl Directories {
             let mut placed = self.placing.lock().await;
             ids.retain(|id| self.is_missing(*id));
             let mut places = Places::clone(&self.places.borrow());
-            self.spread(&mut placed, &mut places, image, &ids);
+            self.spread(&mut placed, &mut places, image, &ids, self.room());
             if self.save(&mut placed, &mut places).await.is_err() {
                 return;
             }

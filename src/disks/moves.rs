@@ -1,4 +1,5 @@
-//! Moves replicas to the data directories that an operator has chosen, by copying them from their leaders again.
+//! Moves replicas to the data directories that an operator or `relieve` has chosen, by copying them from their leaders
+//! again.
 //!
 //! 1. The replica stops following.
 //! 2. The controller takes it out of the ISR and begins a new leader epoch, if the other replicas are enough, or if
@@ -40,6 +41,7 @@ use uuid::Uuid;
 
 use super::Directories;
 use super::limit::Usage;
+use super::room::SETTLING_TIME;
 use crate::server::metadata_core::session::Session;
 
 /// The most replicas of a broker that are out of sync at a time because they move.
@@ -95,7 +97,7 @@ impl Directories {
         moves.filter(|(_, it)| it.from != it.to).collect()
     }
 
-    fn place_of(&self, id: PartitionId) -> Uuid {
+    pub(super) fn place_of(&self, id: PartitionId) -> Uuid {
         self.places.borrow().replicas.get(&id).copied().unwrap_or(self.first().identity().directory_id)
     }
 
@@ -104,11 +106,11 @@ impl Directories {
         !self.is_new(image, id) && partition.target().len() <= self.min_insync_replicas(image, id)
     }
 
-    fn is_new(&self, image: &Image, id: PartitionId) -> bool {
+    pub(super) fn is_new(&self, image: &Image, id: PartitionId) -> bool {
         image.partition(id).is_some_and(|it| it.is_new_on(self.setup.config.process.node_id))
     }
 
-    fn min_insync_replicas(&self, image: &Image, id: PartitionId) -> usize {
+    pub(super) fn min_insync_replicas(&self, image: &Image, id: PartitionId) -> usize {
         let broker = Running::of(&self.setup.config, image, self.setup.config.process.node_id).own();
         image
             .topic(id.topic_id)
@@ -117,6 +119,7 @@ impl Directories {
 
     /// Runs for as long as the broker does.
     pub(crate) async fn move_regularly(self: Rc<Self>, mesh: Mesh, session: Rc<Session>) {
+        let mut relieved_at = self.world.rt.now();
         while self.all.len() > 1 && !self.setup.stop.is_raised() {
             self.world.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             let image = self.node.image();
@@ -128,7 +131,29 @@ impl Directories {
             for (id, to) in new.into_iter().chain(established) {
                 self.begin_move(&mesh, shard_of(id), &session, id, to).await;
             }
+            let now = self.world.rt.now();
+            if !self.needs_relief() || self.move_requests.borrow().values().any(|request| request.left.is_some()) {
+                relieved_at = now;
+            } else if now.since(relieved_at) >= SETTLING_TIME {
+                relieved_at = now;
+                if let Some((id, to)) = self.choose_relief(&mesh).await {
+                    self.begin_unasked(&mesh, shard_of(id), &session, id, to).await;
+                }
+            }
         }
+    }
+
+    /// Begins a move now or not at all, because its reasons may not last. An operator's request comes first.
+    async fn begin_unasked(&self, mesh: &Mesh, shard: Core, session: &Session, id: PartitionId, to: Uuid) {
+        if self.move_requests.borrow().contains_key(&id) {
+            return;
+        }
+        if let Some(full) = self.get(self.place_of(id)) {
+            tracing::warn!("the disk of {} stays nearly full: moving a replica to another disk", full.path.display());
+        }
+        self.move_requests.borrow_mut().insert(id, MoveRequest { to, left: None });
+        self.begin_move(mesh, shard, session, id, to).await;
+        self.move_requests.borrow_mut().retain(|it, request| (*it, request.to, request.left) != (id, to, None));
     }
 
     /// Forgets the requests that are met or cannot be, and returns those that may begin now: of new replicas, and of

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster::node::Node;
+use cluster::quorum::Control;
 use futures_util::future::join_all;
 use runtime::shortage;
 use storage::data_dir::identity::{Identity, Mismatch};
@@ -39,7 +40,13 @@ pub(crate) async fn check_metadata_is_not_lost(world: &World, setup: &Setup) -> 
 
 impl Directories {
     /// `first` holds the metadata, and has joined its cluster.
-    pub(crate) async fn open(world: &World, setup: &Setup, first: DataDir, node: Rc<Node>) -> Result<Rc<Self>, String> {
+    pub(crate) async fn open(
+        world: &World,
+        setup: &Setup,
+        first: DataDir,
+        node: Rc<Node>,
+        control: &Rc<Control>,
+    ) -> Result<Rc<Self>, String> {
         let stored = Places::load(first.disk(), first.path()).await.map_err(|error| error.to_string())?;
         let paths: Vec<_> = setup.config.process.data_dirs().skip(1).collect();
         let keeps_places = stored.is_some() || !paths.is_empty();
@@ -67,6 +74,7 @@ impl Directories {
             world,
             setup,
             node,
+            control: Rc::downgrade(control),
             all,
             keeps_places,
             places,

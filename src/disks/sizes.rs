@@ -1,9 +1,11 @@
-//! Finds out how much space topics take in a data directory.
+//! Finds out how much space topics and replicas take in a data directory.
 //!
 //! *Invariants*: no size is a guess, because records are deleted by it. A log that no shard reports is measured by its files.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
+use cluster::quorum::Control;
 use extensions::deleted::space_of;
 use futures_lite::future::or;
 use futures_util::future::join_all;
@@ -51,8 +53,19 @@ impl Directories {
         Some(sizes)
     }
 
+    /// Answers the brokers that are about to copy replicas from this one.
+    pub(crate) fn serve_sizes(self: Rc<Self>, control: &Control, mesh: Mesh) {
+        _ = control.questions.sizes.set(Box::new(move |asked| {
+            let (directories, mesh) = (self.clone(), mesh.clone());
+            Box::pin(async move {
+                let open = directories.sizes_of_open_logs(&mesh).await;
+                asked.into_iter().filter_map(|id| Some((id, *open.get(&id)?))).collect()
+            })
+        }));
+    }
+
     /// Leaves out the logs of a shard that does not answer.
-    async fn sizes_of_open_logs(&self, mesh: &Mesh) -> BTreeMap<PartitionId, u64> {
+    pub(super) async fn sizes_of_open_logs(&self, mesh: &Mesh) -> BTreeMap<PartitionId, u64> {
         let ask = |shard| {
             or(async move { mesh.call(Core::Shard(ShardId(shard)), DescribeLogs).await.ok() }, async {
                 self.world.rt.sleep(limits::DISK_TROUBLE_MAX).await;

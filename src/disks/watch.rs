@@ -4,7 +4,7 @@
 //! is called by a task of its own, so a blocked shard delays no other. With one directory, a shard is called only
 //! after a change.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use config::running::Running;
@@ -35,12 +35,14 @@ impl Directories {
         Limit::of(&Running::of(&self.setup.config, &self.node.image(), self.setup.config.process.node_id).broker())
     }
 
-    /// Chooses one directory on each block device to count the device's writes.
+    /// Finds the directories that share a file system. The first of them counts the device's writes.
     async fn find_devices(&self) {
-        let (disk, mut known) = (&self.world.disk, BTreeSet::new());
-        for dir in self.all.iter().filter(|dir| dir.working().is_some()) {
-            let device = disk.device(&dir.path).await.ok().filter(|device| known.insert(*device));
-            dir.written.set(device.and_then(|device| Some((device, disk.written_bytes(device)?))));
+        let (disk, mut firsts) = (&self.world.disk, BTreeMap::new());
+        for (index, dir) in self.all.iter().enumerate().filter(|(_, dir)| dir.working().is_some()) {
+            let device = disk.device(&dir.path).await.ok();
+            dir.disk.set(device.map_or(index, |device| *firsts.entry(device).or_insert(index)));
+            let counted = device.filter(|_| dir.disk.get() == index);
+            dir.written.set(counted.and_then(|device| Some((device, disk.written_bytes(device)?))));
         }
     }
 
@@ -67,6 +69,7 @@ impl Directories {
                 && let Ok(space) = data_dir.disk().space(&dir.path).await
             {
                 dir.on_space(space, limit);
+                dir.note_room(space, limit, self.world.rt.now());
                 if limit.is_none_or(|limit| limit::used_bytes(space) < limit.bytes(space)) {
                     self.end_refill_if_complete(dir, data_dir).await;
                 }
@@ -97,12 +100,14 @@ impl Directories {
     async fn tell_regularly(self: Rc<Self>, mesh: Mesh, shard: ShardId) {
         let state = |dir: &Directory| {
             let (failure, refuses) = (dir.failure.get().cloned(), dir.usage.get() == Usage::Refusing);
-            Some(DirectoryState { id: dir.id()?, failure, refuses, needs_space: dir.needs_space() })
+            let (needs_space, is_crowded) = (dir.needs_space(), dir.is_crowded(self.world.rt.now()));
+            Some(DirectoryState { id: dir.id()?, failure, refuses, needs_space, is_crowded })
         };
-        let mut told = (false, false);
+        let mut told = (false, false, false);
         loop {
             let states: Vec<DirectoryState> = self.all.iter().filter_map(state).collect();
-            let has_changed = std::mem::replace(&mut told, (states[0].refuses, states[0].needs_space)) != told;
+            let DirectoryState { refuses, needs_space, is_crowded, .. } = states[0];
+            let has_changed = std::mem::replace(&mut told, (refuses, needs_space, is_crowded)) != told;
             if self.all.len() > 1 || has_changed {
                 let Ok(failed) = mesh.call(Core::Shard(shard), CheckDirectories(states)).await else { return };
                 failed.iter().for_each(|(id, reason)| self.fail(*id, reason));

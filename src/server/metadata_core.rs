@@ -137,7 +137,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     admin::serve(&world.rt, &setup.admin, &node, &forwarding);
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
-    let directories = Directories::open(world, setup, data_dir, node.clone()).await?;
+    let directories = Directories::open(world, setup, data_dir, node.clone(), &forwarding).await?;
     if !node.caught_up().await {
         return Err(node.failed().await.to_string());
     }
@@ -151,6 +151,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     let map = ShardMap::local(&image, BrokerId(identity.node_id), setup.shards);
     readable::serve(&forwarding, mesh.clone(), node.clone(), map);
     replica_logs::serve(&forwarding, mesh.clone(), node.clone(), directories.clone(), map);
+    directories.clone().serve_sizes(&forwarding, mesh.clone());
     world.rt.spawn(directories.clone().replace_lost(mesh.clone()));
     if peer_listener.is_none() {
         session.declare_store(setup.config.declared()).await;
@@ -168,7 +169,14 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         let defaults = move |image: &Image| config.replication_defaults(initial_voters.max(image.brokers().len()));
         world.rt.spawn(session.clone().keep(defaults, setup.config.declared(), blocked.clone()));
         world.rt.spawn(directories.clone().move_regularly(mesh.clone(), session.clone()));
-        world.rt.spawn(load::report(world.rt.clone(), setup.clone(), mesh.clone(), node.clone(), forwarding));
+        world.rt.spawn(load::report(
+            world.rt.clone(),
+            setup.clone(),
+            mesh.clone(),
+            node.clone(),
+            forwarding,
+            directories.clone(),
+        ));
         session.unfenced().await;
     }
     let addresses =

@@ -1,9 +1,9 @@
 //! Tells the controller regularly how large and how busy the partitions are that this broker leads, and how full its
-//! disk is.
+//! disks are.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: a new controller gets a report at once. Traffic that a failed report has counted is not counted again.
-//! *Why* not with the heartbeats: a report waits for the shards and the disk, and may be large.
+//! *Why* not with the heartbeats: a report waits for the shards, and may be large.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,16 +12,15 @@ use std::time::Duration;
 
 use cluster::node::Node;
 use cluster::quorum::Control;
-use config::running::Running;
 use futures_util::future::join_all;
 use mesh::Mesh;
 use mesh::message::{Core, DescribeLoad, ShardLoad};
-use metadata::controller::balancer::{LoadReport, PartitionLoad};
+use metadata::controller::balancer::{DiskLoad, DiskSpace, LoadReport, PartitionLoad};
 use metadata::request::ReportLoad;
 use model::{BrokerId, PartitionId, ShardId, level};
 use runtime::Rt;
 
-use crate::disks::Limit;
+use crate::disks::Directories;
 use crate::server::Setup;
 
 /// The time between two looks whether a report is due.
@@ -33,7 +32,14 @@ const PARTITIONS_MAX: usize = 20_000;
 type Counted = BTreeMap<PartitionId, (u64, u64)>;
 
 /// Runs until the shards stop.
-pub(super) async fn report(rt: Rt, setup: Setup, mesh: Mesh, node: Rc<Node>, control: Rc<Control>) {
+pub(super) async fn report(
+    rt: Rt,
+    setup: Setup,
+    mesh: Mesh,
+    node: Rc<Node>,
+    control: Rc<Control>,
+    directories: Rc<Directories>,
+) {
     let interval = Duration::from_millis(setup.config.broker.balance_interval_ms);
     let (broker, mut counted) = (setup.config.process.node_id, Counted::new());
     let (mut told, mut told_at): (Option<BrokerId>, _) = (None, rt.now());
@@ -42,11 +48,10 @@ pub(super) async fn report(rt: Rt, setup: Setup, mesh: Mesh, node: Rc<Node>, con
         told = told.filter(|_| told == controller && rt.now().since(told_at) < interval);
         if has_balancer && controller.is_some() && told.is_none() {
             let shards = (0..setup.shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), DescribeLoad));
-            let Ok(shards) = join_all(shards).await.into_iter().collect() else { return };
-            let mut load = summarise(shards, &mut counted);
-            if let Some(limit) = Limit::of(&Running::of(&setup.config, &node.image(), broker).broker()) {
-                load.space = load.space.map(|space| limit.usable(space));
-            }
+            let Ok(shards) = join_all(shards).await.into_iter().collect::<Result<Vec<_>, _>>() else { return };
+            let replicas = shards.iter().flat_map(|shard| &shard.replicas);
+            let disks = directories.report(replicas.map(|(_, it)| (it.partition, it.stored_bytes)));
+            let load = LoadReport { space: sum_of_open(&disks), partitions: summarise(shards, &mut counted), disks };
             if control.ask(ReportLoad { broker, load }).await.is_ok() {
                 (told, told_at) = (controller, rt.now());
             }
@@ -55,7 +60,14 @@ pub(super) async fn report(rt: Rt, setup: Setup, mesh: Mesh, node: Rc<Node>, con
     }
 }
 
-fn summarise(shards: Vec<ShardLoad>, counted: &mut Counted) -> LoadReport {
+fn sum_of_open(disks: &[DiskLoad]) -> Option<DiskSpace> {
+    disks.iter().filter(|disk| disk.is_open).map(|disk| disk.space).reduce(|sum, it| DiskSpace {
+        total_bytes: sum.total_bytes.saturating_add(it.total_bytes),
+        free_bytes: sum.free_bytes.saturating_add(it.free_bytes),
+    })
+}
+
+fn summarise(shards: Vec<ShardLoad>, counted: &mut Counted) -> Vec<PartitionLoad> {
     let (before, mut partitions) = (std::mem::take(counted), Vec::new());
     for (is_leader, total) in shards.iter().flat_map(|shard| &shard.replicas) {
         if (total.written_bytes, total.read_bytes) != (0, 0) {
@@ -75,7 +87,7 @@ fn summarise(shards: Vec<ShardLoad>, counted: &mut Counted) -> LoadReport {
         });
         partitions.truncate(PARTITIONS_MAX);
     }
-    LoadReport { space: shards.iter().find_map(|shard| shard.space), partitions }
+    partitions
 }
 
 #[cfg(test)]
@@ -89,7 +101,7 @@ mod tests {
         let mut written = |is_leader, written_bytes| {
             let replicas =
                 vec![(is_leader, PartitionLoad { partition, stored_bytes: 1, written_bytes, read_bytes: 0 })];
-            summarise(vec![ShardLoad { space: None, replicas }], counted).partitions.pop().map(|it| it.written_bytes)
+            summarise(vec![ShardLoad { replicas }], counted).pop().map(|it| it.written_bytes)
         };
         let reports = [written(true, 10), written(false, 15), written(true, 22), written(true, 3)];
         assert_eq!(reports, [Some(10), None, Some(7), Some(3)]);

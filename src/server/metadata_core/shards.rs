@@ -138,7 +138,7 @@ impl Publisher {
 
     /// Returns whether the shard has no work left; `None` if it has stopped.
     async fn pass(&mut self, publication: Publication) -> Option<bool> {
-        if let Some(places) = self.directories.place(&publication).await
+        if let Some(places) = self.directories.place(&self.mesh, &publication).await
             && self.places.replace(places.clone()).is_none_or(|known| !Arc::ptr_eq(&known, &places))
         {
             self.mesh.call(Core::Shard(self.shard), places).await.ok()?;

@@ -181,6 +181,11 @@ impl Cluster {
         self.world.disk(self.machine(broker))
     }
 
+    /// The disk that holds a data directory.
+    pub(crate) fn disk_at(&self, broker: i32, dir: &str) -> SimDisk {
+        self.world.disk_at(self.machine(broker), dir)
+    }
+
     /// A snapshot of a broker's disks.
     pub(crate) fn copy(&self, broker: i32) -> Files {
         self.world.copy_disks(self.machine(broker))

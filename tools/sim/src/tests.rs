@@ -18,6 +18,7 @@ mod request_memory;
 mod sick_brokers;
 mod sites;
 mod slow_followers;
+mod space;
 mod tails;
 mod tiering;
 mod transactions;

@@ -23,7 +23,7 @@ use config::running::Throttles;
 use extensions::damage::DamagedOffsets;
 use extensions::set_aside::{AsideCommand, SetAside};
 use limits::MemoryLeft;
-use metadata::controller::balancer::{DiskSpace, PartitionLoad};
+use metadata::controller::balancer::PartitionLoad;
 use metadata::image::Image;
 use metadata::request as metadata_request;
 use model::share::{FindStarts, Starts};
@@ -243,8 +243,6 @@ pub struct EpochEnds(pub Vec<EpochEndPart>);
 pub struct DescribeLoad;
 
 pub struct ShardLoad {
-    /// Of all data directories that work; only the first shard says.
-    pub space: Option<DiskSpace>,
     /// Each replica, with whether it leads. Its traffic is counted from its opening.
     pub replicas: Vec<(bool, PartitionLoad)>,
 }

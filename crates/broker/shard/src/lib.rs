@@ -65,9 +65,9 @@ use hashbrown::HashMap;
 use limits::MemoryLeft;
 use mesh::Caller;
 use mesh::message::{
-    AcknowledgeShares, AcquireShares, AwaitShares, Call, CheckDirectories, CloseShare, DescribeDamage, DescribeLogs,
-    DescribeProducers, ListEnds, ListGroups, ListMembers, MeasureShares, MetadataHealth, ProlongShares, ShardImport,
-    ShardLoad, ShardRequest, ShardStart, Unsubscribe,
+    AcknowledgeShares, AcquireShares, AwaitShares, Call, CheckDirectories, CloseShare, DescribeDamage, DescribeLoad,
+    DescribeLogs, DescribeProducers, ListEnds, ListGroups, ListMembers, MeasureShares, MetadataHealth, ProlongShares,
+    ShardImport, ShardLoad, ShardRequest, ShardStart, Unsubscribe,
 };
 use mesh::meter;
 use model::share::{FindStarts, Starts};
@@ -242,10 +242,9 @@ impl Shard {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.epoch_ends(call.0).await);
             }
             ShardRequest::DescribeLogs(DescribeLogs) => caller.reply::<DescribeLogs>(self.replicas.log_sizes()),
-            ShardRequest::DescribeLoad(call) => self.serve_in_task(caller, call, async |shard, _| {
-                let space = if shard.cx.id.0 == 0 { shard.dirs.space().await } else { None };
-                ShardLoad { space, replicas: shard.replicas.loads() }
-            }),
+            ShardRequest::DescribeLoad(_) => {
+                caller.reply::<DescribeLoad>(ShardLoad { replicas: self.replicas.loads() })
+            }
             ShardRequest::DescribeDamage(_) => caller.reply::<DescribeDamage>(self.repairs.describe()),
             ShardRequest::CoordinateGroup(call) => self.coordinators.coordinate(call.partition, call.ask, caller),
             ShardRequest::ListMembers(call) => caller.reply::<ListMembers>(self.coordinators.members(&call)),

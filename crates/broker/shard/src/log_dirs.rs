@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mesh::message::{DirectoryStart, DirectoryState};
-use metadata::controller::balancer::DiskSpace;
 use model::PartitionId;
 use storage::data_dir::places::Places;
 use storage::disk::Disk;
@@ -39,17 +38,6 @@ impl LogDirs {
 
     pub fn working(&self) -> impl Iterator<Item = &Rc<LogDir>> {
         self.all.iter().filter(|dir| dir.failure().is_none())
-    }
-
-    /// The space of the directories that work, together.
-    pub(super) async fn space(&self) -> Option<DiskSpace> {
-        let spaces = join_all(self.working().map(|dir| dir.space())).await.into_iter().flatten();
-        spaces.map(|it| DiskSpace { total_bytes: it.total_bytes, free_bytes: it.free_bytes }).reduce(|sum, it| {
-            DiskSpace {
-                total_bytes: sum.total_bytes.saturating_add(it.total_bytes),
-                free_bytes: sum.free_bytes.saturating_add(it.free_bytes),
-            }
-        })
     }
 
     pub(super) fn all(&self) -> &[Rc<LogDir>] {
@@ -79,6 +67,7 @@ impl LogDirs {
             let Some(dir) = self.get(state.id) else { continue };
             dir.at_limit.set(state.refuses);
             dir.needs_space.set(state.needs_space);
+            dir.is_crowded.set(state.is_crowded);
             state.failure.iter().for_each(|failure| dir.fail(failure));
         }
         self.all.iter().filter_map(|dir| Some((dir.id(), dir.failure()?.to_owned()))).collect()

@@ -215,6 +215,8 @@ requests! {
     since 8: ForgetTier { topic_id: model::TopicId } -> ();
     /// Replaces what the metadata knows of its store, if that is still `previous`.
     since 9: SetStore { previous: Option<crate::image::KnownStore>, store: crate::image::KnownStore } -> ();
+    /// Asks any broker for the space that its replicas of these partitions take. It leaves out those that are not open.
+    since 14: DescribeSizes { partitions: Vec<model::PartitionId> } -> Vec<(model::PartitionId, u64)>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

@@ -19,6 +19,7 @@
 //! | 11 | leaders tell coordinators where a share group begins |
 //! | 12 | followers grant the windows of replication streams |
 //! | 13 | heartbeats name the followers to which replication has stalled, and ask to shed leaderships |
+//! | 14 | brokers report each of their disks, and ask leaders for the sizes of partitions |
 
 use model::level;
 
@@ -41,7 +42,7 @@ pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
 /// The first protocol version in which followers grant the windows of replication streams.
 pub const GRANTS_WINDOWS: u32 = 12;
 
-const NEWEST_VERSION: u32 = 13;
+const NEWEST_VERSION: u32 = 14;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Supported {

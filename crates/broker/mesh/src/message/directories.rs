@@ -46,6 +46,8 @@ pub struct DirectoryState {
     pub refuses: bool,
     /// Whether its disk is so full that deleted topics are purged early.
     pub needs_space: bool,
+    /// Whether its disk is too full to keep deleted segments for reuse.
+    pub is_crowded: bool,
 }
 
 /// See [`super::ShardRequest::OldestSegments`].

@@ -10,6 +10,7 @@
 //! brokers' reports -> Loads -> Situation -> plan -> Plan -> a few moves in each tick -> reassign
 //! ```
 
+mod disks;
 mod evacuate;
 mod even;
 mod heirs;
@@ -35,8 +36,9 @@ use crate::limits;
 use loads::Loads;
 use planner::{BrokerState, Circumstances, Move};
 
+pub use disks::{DISK_SHARE_HIGH, DISK_SHARE_LOW, DiskLoad, DiskSpace};
 pub use hold::{PINNED, hold_balancer};
-pub use loads::{DiskSpace, LoadReport, PartitionLoad};
+pub use loads::{LoadReport, PartitionLoad};
 pub use planner::{Goal, Plan, Situation, plan};
 pub use report::{BalanceReport, PlannedMove, StuckReplica};
 pub(super) use settings::{ABSENCE, COPIES};

@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+mod disks;
 mod domains;
 mod fleets;
 mod leaders;

@@ -22,6 +22,10 @@ pub(super) struct Rig {
     pub(super) loads: BTreeMap<PartitionId, (u64, u64)>,
     /// The size of each broker's disk, where it is known.
     pub(super) disks: BTreeMap<i32, u64>,
+    /// For the brokers that report each of their disks: its size, and whether it gets new replicas.
+    pub(super) several_disks: BTreeMap<i32, Vec<(u64, bool)>>,
+    /// The disk of each replica on those brokers. A new replica goes to the one with the most free space.
+    pub(super) places: BTreeMap<(i32, PartitionId), usize>,
     /// The replicas that were copied, and the leaders that were moved.
     pub(super) copied: usize,
     pub(super) elected: usize,
@@ -56,8 +60,19 @@ impl Rig {
         let balancer = Balancer::new(now);
         let voter = |id: i32| Member { raft_id: id as u64 + 1, node_id: BrokerId(id), directory_id: None };
         let image = Image::empty("cluster", (1..=3).map(voter));
-        let mut rig =
-            Rig { image, rules, loads, disks, copied: 0, elected: 0, balancer, rounds: ElectionRounds::new(now), now };
+        let mut rig = Rig {
+            image,
+            rules,
+            loads,
+            disks,
+            several_disks: BTreeMap::new(),
+            places: BTreeMap::new(),
+            copied: 0,
+            elected: 0,
+            balancer,
+            rounds: ElectionRounds::new(now),
+            now,
+        };
         let raise = SetFeature { name: level::FEATURE.to_owned(), level: level::NEWEST };
         rig.apply(&[Change::new(Action::SetFeature(raise))]);
         (1..).zip(racks).for_each(|(broker, rack)| rig.start(broker, rack));
@@ -261,6 +276,7 @@ impl Rig {
 
     fn report(&mut self, time: Duration) {
         for broker in self.image.live_brokers().map(|broker| broker.id).collect::<Vec<_>>() {
+            let disks = self.disks_of(broker.0);
             let is_led = |id: &PartitionId| self.image.partition(*id).unwrap().leader == Some(broker);
             let partitions = self.loads.iter().filter(|(id, _)| is_led(id)).map(|(id, (bytes, rate))| PartitionLoad {
                 partition: *id,
@@ -272,8 +288,29 @@ impl Rig {
                 total_bytes: *total,
                 free_bytes: total.saturating_sub(self.stored(broker.0)),
             });
-            self.balancer.on_load(broker, &LoadReport { space, partitions: partitions.collect() }, self.now);
+            self.balancer.on_load(broker, &LoadReport { space, partitions: partitions.collect(), disks }, self.now);
         }
+    }
+
+    pub(super) fn disks_of(&mut self, broker: i32) -> Vec<DiskLoad> {
+        let Some(sizes) = self.several_disks.get(&broker) else { return Vec::new() };
+        let empty = |&(total_bytes, is_open): &(u64, bool)| DiskLoad {
+            space: DiskSpace { total_bytes, free_bytes: total_bytes },
+            is_open,
+            replicas: Vec::new(),
+        };
+        let mut disks = Vec::from_iter(sizes.iter().map(empty));
+        let is_here = |id: PartitionId| self.image.partition(id).unwrap().replicas.contains(&BrokerId(broker));
+        self.places.retain(|(holder, id), _| *holder != broker || is_here(*id));
+        let mut held = Vec::from_iter(self.loads.iter().filter(|(id, _)| is_here(**id)));
+        held.sort_by_key(|(id, _)| !self.places.contains_key(&(broker, **id)));
+        for (id, (bytes, _)) in held {
+            let emptiest = (0..disks.len()).max_by_key(|index| (disks[*index].is_open, disks[*index].space.free_bytes));
+            let disk = &mut disks[*self.places.entry((broker, *id)).or_insert(emptiest.unwrap())];
+            disk.space.free_bytes = disk.space.free_bytes.checked_sub(*bytes).expect("a disk overflows");
+            disk.replicas.push((*id, *bytes));
+        }
+        disks
     }
 
     fn standings(&self) -> Standings {

@@ -1,5 +1,6 @@
 //! Questions for any broker, not the controller: which offsets consumers can read in its partitions, for the lag of
-//! consumer groups; how it is, for the status page; and what its replicas hold, for unclean elections.
+//! consumer groups; how it is, for the status page; what its replicas hold, for unclean elections; and how large they
+//! are, for the choice of a data directory.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: these questions have their own connections, so that a broker that does not answer delays no heartbeat.
@@ -33,6 +34,8 @@ pub struct Questions {
     pub describe: Lookup<String, Option<String>>,
     /// See [`metadata::request::DescribeReplicas`].
     pub replicas: Lookup<Vec<(PartitionId, LeaderEpoch)>, Vec<ReplicaLog>>,
+    /// See [`metadata::request::DescribeSizes`].
+    pub sizes: Lookup<Vec<PartitionId>, Vec<(PartitionId, u64)>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +51,20 @@ impl Questions {
         reason = "most requests are handed back, and a box would cost each an allocation"
     )]
     pub(super) async fn answer(&self, request: Request) -> Result<Reply, Request> {
-        Ok(match (request, self.readable.get(), self.describe.get(), self.replicas.get()) {
-            (Request::ListReadable(it), Some(lookup), ..) => Reply::ListReadable(lookup(it.partitions).await),
-            (Request::DescribeBroker(it), _, Some(lookup), _) => Reply::DescribeBroker(lookup(it.question).await),
-            (Request::DescribeReplicas(it), .., Some(lookup)) => Reply::DescribeReplicas(lookup(it.partitions).await),
-            (request, ..) => return Err(request),
+        Ok(match request {
+            Request::ListReadable(it) if let Some(lookup) = self.readable.get() => {
+                Reply::ListReadable(lookup(it.partitions).await)
+            }
+            Request::DescribeBroker(it) if let Some(lookup) = self.describe.get() => {
+                Reply::DescribeBroker(lookup(it.question).await)
+            }
+            Request::DescribeReplicas(it) if let Some(lookup) = self.replicas.get() => {
+                Reply::DescribeReplicas(lookup(it.partitions).await)
+            }
+            Request::DescribeSizes(it) if let Some(lookup) = self.sizes.get() => {
+                Reply::DescribeSizes(lookup(it.partitions).await)
+            }
+            request => return Err(request),
         })
     }
 }

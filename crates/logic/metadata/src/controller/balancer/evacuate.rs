@@ -2,8 +2,9 @@
 //!
 //! *Invariants*: each goes to the least loaded of the brokers that suit it best, so that it need not move again.
 
+use super::disks::{DISK_SHARE_HIGH, DISK_SHARE_LOW};
 use super::heirs;
-use super::layout::{DISK_SHARE_HIGH, DISK_SHARE_LOW, Layout, Part};
+use super::layout::{Layout, Part};
 use super::planner::{BrokerState, Goal, Stuck};
 use super::scale::{Role, Scale};
 
@@ -53,10 +54,10 @@ pub(super) fn brokers(layout: &mut Layout, state: BrokerState, goal: Goal) -> Ve
 
 pub(super) fn full_disks(layout: &mut Layout) {
     let must_leave = |layout: &Layout, part: &Part, from: usize| {
-        part.is_settled && part.load.bytes > 0.0 && layout.nodes[from].disk_share(0.0) > DISK_SHARE_HIGH
+        part.is_settled && part.load.bytes > 0.0 && layout.nodes[from].disk_share_at(part) > DISK_SHARE_HIGH
     };
     let suits = |layout: &Layout, part: &Part, from, to: usize| {
-        layout.nodes[to].disk_share(part.load.bytes) <= DISK_SHARE_LOW && layout.may_move(part, from, to)
+        layout.nodes[to].disk_share_with(part) <= DISK_SHARE_LOW && layout.may_move(part, from, to)
     };
     relocate(layout, Goal::Space, must_leave, suits);
 }
@@ -100,7 +101,7 @@ fn relocate(
                     }
                     let weight = scale.weight(part);
                     let rank = |to: usize| {
-                        let is_full = layout.nodes[to].disk_share(part.load.bytes) > DISK_SHARE_LOW;
+                        let is_full = layout.nodes[to].disk_share_with(part) > DISK_SHARE_LOW;
                         let crowding = layout.crowding(&part.replicas, to, from);
                         (!layout.keeps_sites(part, from, to), crowding, is_full, scale.excess(weight, to), counts[to])
                     };

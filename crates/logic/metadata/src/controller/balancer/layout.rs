@@ -6,8 +6,7 @@
 //!
 //! A move normally leaves the target disk at most 75 % full. If the source disk is fuller than that, the target may
 //! become about as full as the source. A rebuild or a drain may fill the target until only 1 GiB is free. If a disk
-//! limit is set, the balancer treats a disk as full at 5 % below that limit. The balancer counts all disks of a
-//! broker as one.
+//! limit is set, the balancer treats a disk as full at 5 % below that limit.
 
 use std::ops::Range;
 
@@ -15,18 +14,12 @@ use model::injected::Fault;
 use model::{BrokerId, PartitionId};
 use smallvec::SmallVec;
 
+use super::disks::{DISK_SHARE_LOW, Disks};
 use super::loads::Load;
 use super::planner::{BrokerState, Goal, Move, Situation};
 use crate::controller::elections::{self, Heirs};
 use crate::controller::has_coordinators;
 use crate::image::{Crowding, Domains, Location, Partition};
-
-/// Replicas leave a disk that is fuller than this.
-pub(super) const DISK_SHARE_HIGH: f64 = 0.8;
-/// An optional move fills no disk beyond this. It is lower, so that replicas do not move back and forth.
-pub(super) const DISK_SHARE_LOW: f64 = 0.75;
-/// Even an evacuation leaves this much free, or a twentieth of a small disk.
-const DISK_RESERVE_BYTES: f64 = (1 << 30) as f64;
 
 pub(super) type Indexes = SmallVec<usize, 4>;
 
@@ -50,9 +43,7 @@ pub(super) struct Node {
     /// See [`Domains::named_homes`].
     pub(super) is_home: bool,
     replicas: usize,
-    used_bytes: f64,
-    /// Infinite if it is not known.
-    total_bytes: f64,
+    disks: Disks,
 }
 
 pub(super) struct Part {
@@ -97,9 +88,24 @@ impl Node {
         matches!(self.state, BrokerState::Steady | BrokerState::Absent)
     }
 
-    /// How full the disk is with `more_bytes`.
-    pub(super) fn disk_share(&self, more_bytes: f64) -> f64 {
-        (self.used_bytes + more_bytes) / self.total_bytes
+    /// How full the disk is that holds the broker's replica of the partition.
+    pub(super) fn disk_share_at(&self, part: &Part) -> f64 {
+        self.disks.share_at(part.id)
+    }
+
+    /// How full a new replica of the partition would leave its disk.
+    pub(super) fn disk_share_with(&self, part: &Part) -> f64 {
+        self.disks.share_with(part.id, part.load.bytes)
+    }
+
+    fn add(&mut self, part: &Part) {
+        self.replicas += 1;
+        self.disks.add(part.id, part.load.bytes);
+    }
+
+    fn remove(&mut self, part: &Part) {
+        self.replicas -= 1;
+        self.disks.remove(part.id, part.load.bytes);
     }
 }
 
@@ -114,10 +120,15 @@ impl Layout {
                 let Some(replicas) = partition.target().iter().map(find).collect::<Option<Indexes>>() else { continue };
                 let load = situation.loads.of(id, situation.now);
                 // A disk will gain what is being copied to it, and lose what is being removed.
-                let moving = [(&partition.adding, load.bytes), (&partition.removing, -load.bytes)];
-                let moving = moving.iter().flat_map(|(brokers, bytes)| brokers.iter().map(move |it| (it, *bytes)));
-                let moving: Vec<_> = moving.filter_map(|(broker, bytes)| Some((find(broker)?, bytes))).collect();
-                moving.into_iter().for_each(|(node, bytes)| nodes[node].used_bytes += bytes);
+                for broker in
+                    partition.replicas.iter().filter(|it| partition.is_moving() || partition.is_behind_on(**it))
+                {
+                    let Ok(node) = nodes.binary_search_by_key(broker, |node| node.id) else { continue };
+                    match partition.removing.contains(broker) {
+                        true => nodes[node].disks.remove(id, load.bytes),
+                        false => nodes[node].disks.complete(id, load.bytes, partition.adding.contains(broker)),
+                    }
+                }
                 replicas.iter().for_each(|node| nodes[*node].replicas += 1);
                 let leader = partition.leader.and_then(|broker| nodes.binary_search_by_key(&broker, |it| it.id).ok());
                 let (is_settled, is_pinned) = (is_settled(partition), topic.is_pinned);
@@ -140,7 +151,7 @@ impl Layout {
         node.state == BrokerState::Steady
             && !part.replicas.contains(&to)
             && node.replicas < self.replicas_max
-            && node.used_bytes + part.load.bytes + DISK_RESERVE_BYTES.min(node.total_bytes / 20.0) <= node.total_bytes
+            && node.disks.have_room(part.id, part.load.bytes)
     }
 
     pub(super) fn has_several_homes(&self) -> bool {
@@ -173,11 +184,11 @@ impl Layout {
     /// Whether an optional move may take a replica from one broker to another: it must not crowd a domain, or fill a
     /// disk. Where all disks are rather full, it may go to one that is about as full as its own.
     pub(super) fn may_move(&self, part: &Part, from: usize, to: usize) -> bool {
-        let share_max = DISK_SHARE_LOW.max(self.nodes[from].disk_share(0.0) + 0.01);
+        let share_max = DISK_SHARE_LOW.max(self.nodes[from].disk_share_at(part) + 0.01);
         self.nodes[to].is_ready
             && self.keeps_sites(part, from, to)
             && self.has_room(part, to)
-            && self.nodes[to].disk_share(part.load.bytes) <= share_max
+            && self.nodes[to].disk_share_with(part) <= share_max
             && self.crowding(&part.replicas, to, from).is_within(self.crowding(&part.replicas, from, from))
     }
 
@@ -187,10 +198,8 @@ impl Layout {
         let (_, first_goal) = part.changed.get_or_insert_with(|| (part.replicas.clone(), goal));
         *first_goal = goal.min(*first_goal);
         if !part.replicas.contains(&to) {
-            self.nodes[from].replicas -= 1;
-            self.nodes[from].used_bytes -= part.load.bytes;
-            self.nodes[to].replicas += 1;
-            self.nodes[to].used_bytes += part.load.bytes;
+            self.nodes[from].remove(part);
+            self.nodes[to].add(part);
         }
         for node in part.replicas.iter_mut().filter(|node| [from, to].contains(node)) {
             *node = from + to - *node;
@@ -200,11 +209,11 @@ impl Layout {
     /// Gives a partition the replicas of its placement. They may be the present ones, in other roles.
     pub(super) fn place(&mut self, index: usize, replicas: Indexes) {
         let part = &mut self.parts[index];
-        for (nodes, sign) in [(&part.replicas, -1), (&replicas, 1)] {
-            for node in nodes {
-                self.nodes[*node].replicas = self.nodes[*node].replicas.saturating_add_signed(sign);
-                self.nodes[*node].used_bytes += sign as f64 * part.load.bytes;
-            }
+        for node in part.replicas.iter().filter(|node| !replicas.contains(node)) {
+            self.nodes[*node].remove(part);
+        }
+        for node in replicas.iter().filter(|node| !part.replicas.contains(node)) {
+            self.nodes[*node].add(part);
         }
         (part.changed, part.is_settled) =
             (Some((std::mem::replace(&mut part.replicas, replicas), Goal::Placement)), false);
@@ -239,7 +248,6 @@ fn nodes(situation: &Situation) -> Vec<Node> {
     let homes = domains.named_homes(&situation.image);
     let nodes = situation.circumstances.brokers.iter().map(|(id, state)| {
         let location = domains.location(*id);
-        let space = situation.loads.space(*id).filter(|space| space.total_bytes > 0);
         Node {
             id: *id,
             state: *state,
@@ -247,8 +255,7 @@ fn nodes(situation: &Situation) -> Vec<Node> {
             location,
             is_home: homes[location.site] || situation.injected.balance_across_sites.is_on(),
             replicas: 0,
-            used_bytes: space.map_or(0, |space| space.total_bytes.saturating_sub(space.free_bytes)) as f64,
-            total_bytes: space.map_or(f64::INFINITY, |space| space.total_bytes as f64),
+            disks: Disks::of(situation.loads.disks(*id)),
         }
     });
     nodes.collect()

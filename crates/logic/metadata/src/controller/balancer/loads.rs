@@ -5,12 +5,15 @@
 //! is. An average would only dampen it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::{BrokerId, Monotonic, PartitionId};
 use serde::{Deserialize, Serialize};
 
+use super::disks::{DiskLoad, DiskSpace};
 use crate::image::Image;
+use crate::request::wire::Since;
 
 /// Traffic counts for 1/e after this time.
 const FADING_TIME: Duration = Duration::from_secs(180);
@@ -22,15 +25,12 @@ const UNREPORTED_TIME_MAX: Duration = Duration::from_secs(600);
 /// What a broker sends to the controller regularly.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoadReport {
+    /// The sum of the open disks. It stands for a single disk where `disks` does not reach the controller.
     pub space: Option<DiskSpace>,
     /// Partitions that the broker leads.
     pub partitions: Vec<PartitionLoad>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskSpace {
-    pub total_bytes: u64,
-    pub free_bytes: u64,
+    #[serde(with = "Since::<14>")]
+    pub disks: Vec<DiskLoad>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,12 +94,14 @@ fn median(mut values: [f64; PERIODS]) -> f64 {
 #[derive(Clone, Default)]
 pub(super) struct Loads {
     partitions: BTreeMap<PartitionId, History>,
-    brokers: BTreeMap<BrokerId, Option<DiskSpace>>,
+    brokers: BTreeMap<BrokerId, Arc<[DiskLoad]>>,
 }
 
 impl Loads {
     pub(super) fn on_report(&mut self, broker: BrokerId, report: &LoadReport, now: Monotonic) {
-        self.brokers.insert(broker, report.space);
+        let as_one = report.space.filter(|_| report.disks.is_empty());
+        let as_one = as_one.map(|space| DiskLoad { space, is_open: true, replicas: Vec::new() });
+        self.brokers.insert(broker, report.disks.iter().cloned().chain(as_one).collect());
         for reported in &report.partitions {
             let history = self.partitions.entry(reported.partition).or_insert_with(|| History::new(reported, now));
             *history = history.aged(now);
@@ -126,7 +128,7 @@ impl Loads {
         self.brokers.contains_key(&broker)
     }
 
-    pub(super) fn space(&self, broker: BrokerId) -> Option<DiskSpace> {
-        self.brokers.get(&broker).copied().flatten()
+    pub(super) fn disks(&self, broker: BrokerId) -> &[DiskLoad] {
+        self.brokers.get(&broker).map_or(&[], |disks| disks)
     }
 }

@@ -50,9 +50,14 @@ impl BalancerSettings {
     pub const OFF: BalancerSettings =
         BalancerSettings { mode: Some(Mode::Off), interval: Duration::MAX, absence: None, copies_per_broker: 1 };
 
+    /// Whether replicas may move although no operator has asked for it.
+    pub fn is_on(self, image: &Image) -> bool {
+        self.under(image).mode == Some(Mode::On)
+    }
+
     /// Whether a move by hand keeps the balancer from the moves that its mode allows.
     pub fn is_paused(self, image: &Image) -> bool {
-        image.is_assigned_by_hand() && image.brokers().len() > 1 && self.under(image).mode == Some(Mode::On)
+        image.is_assigned_by_hand() && image.brokers().len() > 1 && self.is_on(image)
     }
 
     /// The settings in force.
