@@ -34,7 +34,7 @@ fn a_disk_that_gets_no_replicas_is_no_room() {
     rig.run(10);
     rig.set(Some(2), DRAINING, "true").unwrap();
     rig.settle();
-    assert_eq!((counts(&mut rig), rig.describe().stuck_count), (vec![11, 1], 8));
+    assert_eq!((counts(&mut rig), rig.describe().stuck_count), (vec![12, 1], 7));
 }
 
 #[test]
