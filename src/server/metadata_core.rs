@@ -12,6 +12,7 @@ mod compactions;
 mod group;
 mod load;
 mod memory;
+mod own_disks;
 mod peer_listener;
 mod readable;
 mod replica_logs;
@@ -49,6 +50,7 @@ use crate::disks::Directories;
 use crate::server::{Setup, World, accept, cannot_listen, end_with_a_failed_flush};
 use compactions::Compactions;
 use group::Group;
+use own_disks::OwnDisks;
 use session::Session;
 use throttle::Buckets;
 
@@ -167,7 +169,8 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         // The defaults rise as the cluster grows to three brokers.
         let config = setup.config.clone();
         let defaults = move |image: &Image| config.replication_defaults(initial_voters.max(image.brokers().len()));
-        world.rt.spawn(session.clone().keep(defaults, setup.config.declared(), blocked.clone()));
+        let disks = OwnDisks::new(&world.rt, setup, &node, mesh, &blocked);
+        world.rt.spawn(session.clone().keep(defaults, setup.config.declared(), disks));
         world.rt.spawn(directories.clone().move_regularly(mesh.clone(), session.clone()));
         world.rt.spawn(load::report(
             world.rt.clone(),

@@ -18,6 +18,7 @@ mod allowance;
 mod budget;
 mod crowding;
 mod interval;
+mod progress;
 mod queue;
 mod work;
 
@@ -38,6 +39,7 @@ use budget::Producers;
 use crowding::Crowding;
 pub use crowding::Shortage;
 use interval::CycleInterval;
+pub use progress::{LOOK_INTERVAL, Progress, StallWatch};
 use queue::ClaimId;
 pub use work::{PIECE_BYTES, Work};
 
@@ -49,6 +51,7 @@ pub const PRODUCERS_RECENT: Duration = Duration::from_secs(1);
 /// The scheduler for the device of one file system.
 pub struct Drive {
     shards: u32,
+    pub progress: Progress,
     state: Mutex<State>,
     /// Until this time, a fast flush cycle is not reported, and so need not take the lock. Only the fastest cycle of each
     /// period matters, and this period has had a fast one.
@@ -106,6 +109,7 @@ impl Drive {
         let interval = CycleInterval::new(shards);
         Arc::new(Drive {
             shards: shards as u32,
+            progress: Progress::new(shards),
             state: Mutex::new(State { admission, interval, crowding, background_bytes, now, producers_until }),
             ignore_fast_cycles_until_ns: AtomicU64::new(0),
             flush_cycle_interval_ns: AtomicU64::new(0),

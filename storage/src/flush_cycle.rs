@@ -13,6 +13,7 @@ use std::rc::Rc;
 use futures_util::future::{OptionFuture, join_all};
 
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, DiskErrorReason, File, IoBuffer, OpenMode};
+use crate::drive::Progress;
 use crate::journal::EntryPlan;
 use crate::log::reuse::EndTable;
 use crate::log::{FlushPlan, FlushWritten, LogOutcome};
@@ -26,6 +27,8 @@ pub struct Barrier {
     sync_device: Option<(u32, u32)>,
     /// See [`crate::disk::FsFacts::commits_may_be_cheap`].
     pub commits_may_be_cheap: bool,
+    /// Counts the completed writes and flushes of the cycles that use this barrier.
+    pub progress: Progress,
 }
 
 impl Barrier {
@@ -56,7 +59,16 @@ impl Barrier {
         }
         let sync_device = facts.sync_writes.then(|| file.device());
         let commits_may_be_cheap = facts.commits_may_be_cheap;
-        Ok(Barrier { file: facts.barrier_holds.then_some(file), sync_device, commits_may_be_cheap })
+        let file = facts.barrier_holds.then_some(file);
+        Ok(Barrier { file, sync_device, commits_may_be_cheap, progress: Progress::default() })
+    }
+
+    /// Has the device under `data_dir` complete one operation that changes nothing, and counts that as progress.
+    pub async fn probe(&self, disk: &Disk, data_dir: &Path) -> Result<(), DiskError> {
+        let Some(file) = &self.file else { return self.progress.count(disk.sync_dir(data_dir)).await };
+        // No data depends on this write.
+        let _ = self.progress.count(file.write_at(IoBuffer::zeroed(BLOCK_BYTES).into(), 0)).await;
+        Ok(())
     }
 }
 
@@ -91,10 +103,13 @@ pub async fn flush(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
 /// Writes everything concurrently, and waits until all writes have completed.
 pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<EntryPlan>) -> Written {
     let bytes = plans.iter().map(FlushPlan::bytes).chain(entry.as_ref().map(EntryPlan::bytes)).sum::<usize>() as u64;
+    let progress = &barrier.progress;
     let write_entry = async {
         match entry {
-            Some(entry) if barrier.sync_device == Some(entry.device()) => entry.write_durably().await.map(|()| None),
-            Some(entry) => entry.write().await.map(Some),
+            Some(entry) if barrier.sync_device == Some(entry.device()) => {
+                progress.count(entry.write_durably()).await.map(|()| None)
+            }
+            Some(entry) => progress.count(entry.write()).await.map(Some),
             None => Ok(None),
         }
     };
@@ -105,8 +120,8 @@ pub async fn write(barrier: &Barrier, plans: Vec<FlushPlan>, entry: Option<Entry
         }
     }
     let write_marks = join_all(tables.iter().map(|table| table.write()));
-    let (entry, marks, mut logs) =
-        futures_util::join!(write_entry, write_marks, join_all(plans.into_iter().map(FlushPlan::write)));
+    let write_logs = join_all(plans.into_iter().map(|plan| progress.count(plan.write())));
+    let (entry, marks, mut logs) = futures_util::join!(write_entry, write_marks, write_logs);
     if let Some(error) = marks.into_iter().find_map(Result::err) {
         logs.iter_mut().for_each(|log| log.on_marks_failed(&error));
     }
@@ -123,13 +138,14 @@ impl Written {
     }
     /// Makes the writes durable.
     pub async fn flush(self, barrier: &Barrier) -> CycleOutcome {
+        let progress = &barrier.progress;
         let overwritten = || self.entry.iter().flatten().chain(self.tables.iter().map(|table| &table.file));
         let barrier = barrier.file.as_ref().filter(|it| overwritten().any(|file| file.device() == it.device()));
         let device = barrier.map(File::device);
         let (shared, others, logs) = futures_util::join!(
-            OptionFuture::from(barrier.map(File::flush_overwrites)),
+            OptionFuture::from(barrier.map(|file| progress.count(file.flush_overwrites()))),
             join_all(overwritten().filter(|file| Some(file.device()) != device).map(File::flush)),
-            join_all(self.logs.iter().map(|log| log.flush(device))),
+            join_all(self.logs.iter().map(|log| progress.count(log.flush(device)))),
         );
         let flushed: Result<(), DiskError> = shared.into_iter().chain(others).chain(logs).collect();
         CycleOutcome {

@@ -14,8 +14,7 @@ use std::time::Duration;
 use cluster::node::Node;
 use cluster::quorum::Control;
 use futures_lite::future::or;
-use mesh::disk_status::DiskStatus;
-use metadata::controller::{BrokerRegistration, HeartbeatReply, IncarnationError, MissingLog, STORE};
+use metadata::controller::{BrokerRegistration, DiskPace, HeartbeatReply, IncarnationError, MissingLog, STORE};
 use metadata::image::{Configs, Image};
 use metadata::request::{
     ControllerCall, DeclareDefaults, DeclareSettings, HandOver, Heartbeat, RegisterBroker, ReleaseReplica,
@@ -26,7 +25,7 @@ use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, 
 use runtime::Rt;
 use runtime::local::Pulse;
 
-use super::BlockedShards;
+use super::OwnDisks;
 use crate::server::Setup;
 
 pub struct Session {
@@ -41,7 +40,6 @@ pub struct Session {
     last_reply: Cell<Option<HeartbeatReply>>,
     replied: Pulse,
     stopping: Pulse,
-    disk_status: Arc<DiskStatus>,
     metrics: Arc<Metrics>,
 }
 
@@ -70,7 +68,6 @@ impl Session {
             last_reply: Cell::new(None),
             replied: Pulse::default(),
             stopping: Pulse::default(),
-            disk_status: setup.disk_status.clone(),
             metrics: setup.metrics.clone(),
         }))
     }
@@ -82,12 +79,13 @@ impl Session {
         self: Rc<Self>,
         defaults: impl Fn(&Image) -> ReplicationDefaults,
         deleting: Configs,
-        blocked: BlockedShards,
+        disks: OwnDisks,
     ) {
         loop {
-            let begun = self.rt.now();
-            match self.ask(self.heartbeat()).await {
+            let (begun, pace) = (self.rt.now(), disks.pace());
+            match self.ask(self.heartbeat(pace)).await {
                 Ok(Ok(last_reply)) => {
+                    disks.on_advice(pace, last_reply.disks);
                     self.last_reply.set(Some(last_reply));
                     self.replied.beat();
                 }
@@ -101,7 +99,7 @@ impl Session {
             }
             self.declare(defaults(&self.node.image())).await;
             self.declare_deleting(&deleting).await;
-            if self.node.disk_stalls_for(limits::DISK_TROUBLE_MAX) || blocked.any() || self.disk_status.has_trouble() {
+            if disks.have_trouble() {
                 self.hand_over().await;
             }
             or(self.next_is_due(begun), self.leaves()).await;
@@ -197,7 +195,7 @@ impl Session {
         self.stopping.until(|| (self.wants_to_leave.get() != said).then_some(())).await;
     }
 
-    fn heartbeat(&self) -> Heartbeat {
+    fn heartbeat(&self, disk: DiskPace) -> Heartbeat {
         let wants_to_leave = self.wants_to_leave.get();
         let stalled = self.metrics.link_totals().into_iter().filter(|(_, link)| link.is_stalled);
         let stalled_followers = stalled.map(|(follower, _)| follower).collect();
@@ -208,6 +206,7 @@ impl Session {
             applied: self.node.acted_on(),
             stalled_followers,
             sheds_leaders: !wants_to_leave && self.metrics.process.health.state() == State::Stopping,
+            disk,
         }
     }
 

@@ -42,7 +42,7 @@ pub(super) async fn begin(
     let image = node.image();
     directories.settle(&image, &missing, &mut recovered).await?;
     directories.note_refills(&recovered).await;
-    begin_shards(setup, mesh, &image, &mut recovered).await?;
+    begin_shards(setup, mesh, node, &image, &mut recovered).await?;
     for Recovered { data_dir, loaded, replayed, .. } in recovered {
         let generations = (loaded.generation, replayed.generation);
         world.rt.spawn(take_over(directories.clone(), data_dir, mesh.clone(), setup.shards, generations));
@@ -60,12 +60,15 @@ pub(super) async fn begin(
 async fn begin_shards(
     setup: &Setup,
     mesh: &Mesh,
+    node: &Node,
     image: &Arc<Image>,
     recovered: &mut [Recovered],
 ) -> Result<(), String> {
     let map = ShardMap::local(image, setup.config.process.node_id, setup.shards);
     let shard_of = |id| map.shard_of(id, image.partition(id)).0;
     let drives = BTreeMap::from_iter(recovered.iter().map(|dir| (dir.device, Drive::new(setup.shards))));
+    // The first directory holds the metadata.
+    node.share_drive(drives[&recovered[0].device].progress.clone());
     let empty_start = |dir: &Recovered| dir.start_without_partitions(drives[&dir.device].clone());
     let mut by_shard: Vec<Vec<DirectoryStart>> =
         (0..setup.shards).map(|_| recovered.iter().map(empty_start).collect()).collect();

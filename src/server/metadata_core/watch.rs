@@ -8,6 +8,7 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use cluster::node::Node;
 use futures_lite::future::or;
@@ -19,15 +20,16 @@ use runtime::Rt;
 /// The shards whose threads have not replied for [`limits::DISK_TROUBLE_MAX`].
 #[derive(Clone)]
 pub(crate) struct BlockedShards {
-    is_blocked: Rc<[Cell<bool>]>,
+    /// For how long each shard's reply is overdue.
+    overdue: Rc<[Cell<Duration>]>,
     is_watching: Rc<Cell<bool>>,
 }
 
 impl BlockedShards {
     /// Watches the shards until [`BlockedShards::stop_watching`].
     pub(super) fn watch(rt: &Rt, node: &Rc<Node>, mesh: &Mesh, shards: usize) -> BlockedShards {
-        let is_blocked = (0..shards).map(|_| Cell::new(false)).collect();
-        let blocked = BlockedShards { is_blocked, is_watching: Rc::new(Cell::new(true)) };
+        let overdue = (0..shards).map(|_| Cell::default()).collect();
+        let blocked = BlockedShards { overdue, is_watching: Rc::new(Cell::new(true)) };
         for shard in (0..shards).map(ShardId) {
             rt.spawn(blocked.clone().watch_one(rt.clone(), node.clone(), mesh.clone(), shard));
         }
@@ -40,15 +42,15 @@ impl BlockedShards {
     }
 
     pub(crate) fn contains(&self, shard: ShardId) -> bool {
-        self.is_blocked[shard.0].get()
+        self.overdue[shard.0].get() >= limits::DISK_TROUBLE_MAX
     }
 
-    pub(super) fn any(&self) -> bool {
-        self.is_blocked.iter().any(Cell::get)
+    pub(super) fn any_for(&self, time: Duration) -> bool {
+        self.overdue.iter().any(|overdue| overdue.get() >= time)
     }
 
     async fn watch_one(self, rt: Rt, node: Rc<Node>, mesh: Mesh, shard: ShardId) {
-        let is_blocked = &self.is_blocked[shard.0];
+        let overdue = &self.overdue[shard.0];
         loop {
             rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             let health = MetadataHealth {
@@ -57,14 +59,16 @@ impl BlockedShards {
                 is_outdated: node.is_outdated(),
             };
             let blocks = async {
-                for _ in 0..limits::DISK_TROUBLE_MAX.as_millis() / limits::DISK_CHECK_INTERVAL.as_millis() {
+                while self.is_watching.get() && !self.contains(shard) {
                     rt.sleep(limits::DISK_CHECK_INTERVAL).await;
+                    if self.is_watching.get() {
+                        overdue.update(|time| time + limits::DISK_CHECK_INTERVAL);
+                    }
                 }
-                if self.is_watching.get() {
-                    is_blocked.set(true);
+                if self.contains(shard) {
                     tracing::warn!(
-                        "shard {} is blocked, probably by the disk: until it runs again, other in-sync replicas lead \
-                         this broker's partitions",
+                        "shard {} is blocked, probably by the disk: until it runs again, in-sync replicas with working \
+                         disks lead this broker's partitions",
                         shard.0
                     );
                 }
@@ -73,7 +77,7 @@ impl BlockedShards {
             if or(mesh.call(Core::Shard(shard), health), blocks).await.is_err() {
                 return;
             }
-            if is_blocked.replace(false) {
+            if overdue.take() >= limits::DISK_TROUBLE_MAX {
                 tracing::info!("shard {} runs again", shard.0);
             }
         }

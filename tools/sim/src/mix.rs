@@ -266,6 +266,8 @@ impl Mix {
                 0..4 => Some(Slip::SickBrokers),
                 4 => Some(Slip::FlappingLink),
                 5..7 => Some(Slip::NetworkGap),
+                7..9 => Some(Slip::Overload),
+                9..12 => Some(Slip::DiskPause),
                 _ => None,
             };
             mix.slips.splice(..0, slip.filter(|_| constraints.slips.is_empty()));
@@ -444,7 +446,7 @@ fn may_fork(features: &BTreeSet<Feature>) -> bool {
 
 fn draw_slips(dice: &mut SmallRng, features: &BTreeSet<Feature>, forced: &[Slip]) -> Vec<Slip> {
     let mut slips = Slip::value_variants().to_vec();
-    slips.retain(|slip| !Slip::OF_NETWORK.contains(slip));
+    slips.retain(|slip| !Slip::ORDINARY.contains(slip));
     slips.retain(|slip| *slip != Slip::MissingDisk || features.contains(&Feature::SeveralDirectories));
     slips.retain(|slip| slip.needs().is_none_or(|feature| features.contains(&feature)));
     slips.retain(|slip| *slip != Slip::HiddenRestore || may_fork(features));

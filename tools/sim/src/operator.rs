@@ -6,6 +6,7 @@
 //! is the exception, and is the last slip of its run (`audit::fork`).
 //! *Why* the faults have ended by then: together with a slip, a fault can take the last copy away.
 
+mod busy;
 mod disks;
 pub(crate) mod failover;
 mod firewall;
@@ -70,11 +71,16 @@ pub(crate) enum Slip {
     FlappingLink,
     /// The whole network is away for some seconds.
     NetworkGap,
+    /// All disks are slow, and get a flood.
+    Overload,
+    /// All disks complete nothing for some seconds.
+    DiskPause,
 }
 
 impl Slip {
     /// These need no careless operator, so other runs of a cluster have them too.
-    pub(crate) const OF_NETWORK: [Slip; 3] = [Slip::SickBrokers, Slip::FlappingLink, Slip::NetworkGap];
+    pub(crate) const ORDINARY: [Slip; 5] =
+        [Slip::SickBrokers, Slip::FlappingLink, Slip::NetworkGap, Slip::Overload, Slip::DiskPause];
 
     pub(crate) fn needs(self) -> Option<Feature> {
         match self {
@@ -147,6 +153,8 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::SickBrokers => operator.keep_brokers_sick()?,
             Slip::FlappingLink => operator.flap_a_link()?,
             Slip::NetworkGap => operator.blink()?,
+            Slip::Overload => operator.overload_disks()?,
+            Slip::DiskPause => operator.pause_disks()?,
         }
         if operator.run.audit.is_forked() {
             return Ok(());

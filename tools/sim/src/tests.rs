@@ -2,6 +2,7 @@
 
 mod addresses;
 mod bootstrap;
+mod busy_disks;
 mod deletion;
 mod drives;
 mod failures;

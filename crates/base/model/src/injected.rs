@@ -113,6 +113,10 @@ pub struct InjectedFaults {
     pub forget_failures: Fault,
     /// A controller counts the time in which it heard nobody against the other brokers.
     pub count_deafness: Fault,
+    /// A disk has stalled if a write is old, however many others it completes.
+    pub judge_stalls_by_age: Fault,
+    /// The controller gives the partitions of a broker whose disk stalls to brokers whose disks stall too.
+    pub hand_over_blindly: Fault,
     /// A leader leaves slow followers out of the ISR, although the operator has not asked for that.
     pub drop_slow_followers: Fault,
     /// The balancer takes a broker that it has drained for one that lacks its share.

@@ -5,7 +5,11 @@ use std::time::Duration;
 use metadata::limits::PEER_BACKOFF_MAX;
 use runtime::{Backoff, LogLimit};
 
-pub const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+pub const DISK_CHECK_INTERVAL: Duration = storage::drive::LOOK_INTERVAL;
+
+/// After a stall of this length, heartbeats warn of it. If all disks pause together, the controller must know of each
+/// before the first reaches [`DISK_TROUBLE_MAX`].
+pub const DISK_WARNING_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a disk may stall or fail before this broker's leaderships are moved to other brokers.
 pub const DISK_TROUBLE_MAX: Duration = Duration::from_secs(2);

@@ -33,15 +33,16 @@ use raft::eraftpb::Message;
 use runtime::local::Pulse;
 use runtime::{Rt, shortage};
 use storage::disk::{Disk, DiskError};
+use storage::drive::StallWatch;
 
 use super::publish::{Publisher, Subscription};
 use super::raft_log::open::{self, Opened};
 use super::raft_log::origin::Origin;
 use super::raft_log::tail::SnapshotImage;
 use super::raft_log::{Identity, OpenError, origin};
-use crate::limits;
 
 mod decide;
+mod disk_stalls;
 mod identity;
 mod logger;
 mod machine;
@@ -132,6 +133,7 @@ pub struct Node {
     running_tasks: Cell<u32>,
     /// When the writer began its current jobs; `None` while it has none.
     writing_since: Cell<Option<Monotonic>>,
+    stall: RefCell<StallWatch>,
     /// True from the start of a snapshot until the new log, which begins after the snapshot, has replaced the old one.
     snapshotting: Cell<bool>,
     failure: RefCell<Option<NodeFailure>>,
@@ -179,6 +181,7 @@ impl Node {
             stopping: Cell::new(false),
             running_tasks: Cell::new(2),
             writing_since: Cell::new(None),
+            stall: RefCell::default(),
             snapshotting: Cell::new(false),
             failure: RefCell::new(None),
             is_settled: Cell::new(false),
@@ -235,26 +238,6 @@ impl Node {
         };
         let ticket = if takes_turns { self.client_turns.run(decide).await.ok_or(SubmitError::Busy)? } else { decide() };
         ticket?.await.unwrap_or(Err(SubmitError::Stopping))
-    }
-
-    /// Whether the raft log has waited for the disk for at least `time`.
-    pub fn disk_stalls_for(&self, time: Duration) -> bool {
-        self.writing_since.get().is_some_and(|since| self.rt.now().since(since) >= time)
-    }
-
-    /// Resolves once the raft log has been blocked on the disk for so long that other brokers should take over
-    /// leadership.
-    pub(crate) async fn disk_has_stalled(&self) {
-        while !self.disk_stalls_for(limits::DISK_TROUBLE_MAX) {
-            self.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
-        }
-    }
-
-    /// Transfers leadership to another voter, if this node is the leader and another voter is available. Call this when
-    /// this node's disk does not work.
-    pub fn transfer_leadership(&self) {
-        self.machine.borrow_mut().transfer_leadership("this broker's disk does not work", self.rt.now());
-        self.work.beat();
     }
 
     /// Waits until this node has applied `version` and every subscriber has acknowledged it, or until the node stops.
@@ -391,6 +374,7 @@ impl Node {
                 let (machine, time) = (self.machine.borrow(), TICK * ELECTION_TICKS_PATIENCE);
                 report::report_no_controller(time, &machine.awaited_voters(), &machine.observers_ahead());
             }
+            self.look_for_stall();
             self.machine.borrow_mut().on_tick(self.rt.now());
             self.stats.on_standings(self.machine.borrow().standings(self.rt.now()));
             self.work.beat();

@@ -37,7 +37,7 @@ use std::time::Duration;
 
 use runtime::{Backoff, LogLimit};
 
-pub use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX};
+pub use cluster::limits::{DISK_CHECK_INTERVAL, DISK_TROUBLE_MAX, DISK_WARNING_AFTER};
 pub use descriptors::{connections_max, descriptors_needed};
 pub use growth::MemoryLeft;
 pub use memory::{CONNECTION_BYTES, ShardMemory, StoredMemory, compaction_bytes, metrics_page_bytes};

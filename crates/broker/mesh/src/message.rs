@@ -168,6 +168,8 @@ calls! {
         ContinueAssigning(ContinueAssigning) -> Assigned,
         /// Says regularly whether the shard's metadata may be outdated. The reply shows that the shard's thread runs.
         MetadataHealth(MetadataHealth) -> (),
+        /// The shard replies once each of its drives has completed a write.
+        ProbeDisks(ProbeDisks) -> (),
         /// Fit the caches to the free memory. The reply says by how many bytes the read cache has grown in all.
         MemoryLeft(MemoryLeft) -> usize,
         /// Create the checkpoint file and epoch journal for this run of the broker, carrying over the state from
@@ -264,6 +266,10 @@ pub struct LogSize {
     /// From the log start to the end of the flushed records.
     pub flushed: std::ops::Range<i64>,
 }
+
+/// See [`ShardRequest::ProbeDisks`].
+#[derive(Clone, Copy, Debug)]
+pub struct ProbeDisks;
 
 /// See [`ShardRequest::MetadataHealth`].
 #[derive(Clone, Copy, Debug, Default)]

@@ -66,8 +66,8 @@ use limits::MemoryLeft;
 use mesh::Caller;
 use mesh::message::{
     AcknowledgeShares, AcquireShares, AwaitShares, Call, CheckDirectories, CloseShare, DescribeDamage, DescribeLoad,
-    DescribeLogs, DescribeProducers, ListEnds, ListGroups, ListMembers, MeasureShares, MetadataHealth, ProlongShares,
-    ShardImport, ShardLoad, ShardRequest, ShardStart, Unsubscribe,
+    DescribeLogs, DescribeProducers, ListEnds, ListGroups, ListMembers, MeasureShares, MetadataHealth, ProbeDisks,
+    ProlongShares, ShardImport, ShardLoad, ShardRequest, ShardStart, Unsubscribe,
 };
 use mesh::meter;
 use model::share::{FindStarts, Starts};
@@ -276,6 +276,9 @@ impl Shard {
             ShardRequest::ContinueAssigning(call) => {
                 self.serve_in_task(caller, call, async |shard, _| shard.assigner.continue_backlog().await);
             }
+            ShardRequest::ProbeDisks(call) => {
+                self.serve_in_task(caller, call, async |shard, ProbeDisks| shard.dirs.probe().await);
+            }
             ShardRequest::MetadataHealth(health) => {
                 self.cx.view.health.set(health);
                 caller.reply::<MetadataHealth>(());
@@ -343,9 +346,11 @@ impl Shard {
     /// Whether clients must be sent to other brokers: the disk has stalled for so long that other brokers may lead this
     /// shard's partitions. The shard would not learn of that, because it cannot apply the controller's decisions. If
     /// this broker is stopping, a shorter stall is enough, because the controller elects other leaders at once.
+    /// Otherwise the clients stay unless another broker is better off, because they would send their records twice.
     pub fn redirects_clients(&self, is_stopping: bool) -> bool {
         let stall = if is_stopping { limits::DISK_STALL_WHEN_STOPPING_MAX } else { limits::DISK_STALL_FOR_CLIENTS_MAX };
         (self.dirs.any_stalls_for(stall) || self.cx.view.health.get().stalls)
+            && (is_stopping || self.cx.disk_status.are_others_better_off())
             && self.cx.image().controller().is_some()
             && self.replicas.has_replaceable_leader()
     }

@@ -42,6 +42,7 @@ use super::context::Context;
 use super::outbox::Outbox;
 
 pub(crate) use cycles::FlushCycles;
+pub(crate) use disk_trouble::Trouble;
 pub(super) use journal::JournalBudget;
 pub(crate) use not_opened::NotOpened;
 pub(super) use planner::{Dirty, Lane, Planner, Route};
@@ -118,6 +119,9 @@ impl LogDir {
         let bytes_min = cx.config.journal.reused_bytes_min;
         let write_once_bytes = usize::try_from(cx.config.broker.log_write_once_min_bytes).ok();
         let rt = cx.rt.clone();
+        let progress = start.drive.progress.for_shard(cx.id);
+        let mut cycles_barrier = barrier.clone().unwrap_or_default();
+        cycles_barrier.progress = progress.clone();
         let drive = DriveHandle::new(start.drive, cx.id, move || rt.now());
         let dir = LogDir {
             failure: OnceCell::new(),
@@ -125,7 +129,7 @@ impl LogDir {
             at_limit: Cell::new(false),
             needs_space: Cell::new(false),
             is_crowded: Cell::new(false),
-            barrier: barrier.clone().unwrap_or_default(),
+            barrier: cycles_barrier,
             reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
             cycles: FlushCycles::new(cx.rt.clone(), drive.clone()),
             planner: RefCell::new(Planner::new(cx.config.journal, write_once_bytes)),
@@ -139,7 +143,7 @@ impl LogDir {
             slices: processor::Slices::new(),
             reads_ahead: Cell::new(0),
             awaiting_space: Default::default(),
-            health: Default::default(),
+            health: disk_trouble::DiskHealth::new(progress, &cx.config.injected),
             maintained: Cell::new(0),
             all_flushed: Notify::default(),
             cx,

@@ -77,6 +77,11 @@ impl LogDirs {
         self.all.iter().any(|dir| dir.disk_stalls_for(time))
     }
 
+    /// Waits until each drive has completed a write.
+    pub(super) async fn probe(&self) {
+        join_all(self.working().map(LogDir::probe_disk)).await;
+    }
+
     /// A directory with producers, if there is one: work that is not bound to a directory gives way to it.
     #[inline]
     pub fn busy(&self) -> &LogDir {

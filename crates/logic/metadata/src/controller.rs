@@ -27,6 +27,7 @@ mod configs;
 mod defaults;
 mod deletion;
 mod directories;
+mod disk_pace;
 mod drain;
 mod elections;
 pub mod group_configs;
@@ -69,12 +70,13 @@ pub use configs::{AlterConfigsError, CONNECTION_LIMITS, ConfigAlteration, Config
 pub use defaults::{CLUSTER_WIDE, ElectionConfigs, declare_defaults, declare_settings};
 pub use deletion::{DeleteTopicError, DeletedTopic, TopicRef};
 pub use deletion::{delete_topics, hide_topics, make_room, purge_topics, undelete_topic, without_hidden_replicas};
-pub use directories::{MissingLog, can_do_without, hand_over_replicas, release_replica, report_missing_logs};
+pub use directories::{MissingLog, can_do_without, release_replica, report_missing_logs};
+pub use disk_pace::{DiskAdvice, DiskPace};
 pub use elections::elect_leaders;
 pub use elections::{
     BALANCED_AT_ONCE_MAX, ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, relieve_demoted,
 };
-pub use hand_over::{hand_over, relieve_cut_off};
+pub use hand_over::{hand_over, hand_over_replicas, relieve_cut_off};
 pub use isr::{Admission, alter_isr};
 pub use liveness::Liveness;
 pub use lost::{report_lost_replicas, step_down};

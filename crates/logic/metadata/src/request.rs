@@ -138,6 +138,9 @@ requests! {
         /// Whether the broker is about to stop, and asks for its leaderships to be moved away in rounds.
         #[serde(with = "Since::<13>")]
         sheds_leaders: bool,
+        /// The pace of the broker's slowest disk.
+        #[serde(with = "Since::<14>")]
+        disk: crate::controller::DiskPace,
     } -> Result<HeartbeatReply, IncarnationError>;
     /// A leader proposes in-sync replicas. The answers are in the order of the proposals.
     since 1: AlterIsr { broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal> }
@@ -152,7 +155,7 @@ requests! {
     } -> ElectLeadersOutcome;
     since 1: DescribeQuorum {} -> Quorum;
     since 1: ReportFailedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
-    /// Moves the leaderships of a broker whose disk is failing to other in-sync replicas, where there are any.
+    /// Moves the leaderships of a broker whose disk is failing to in-sync replicas whose disks are sound.
     since 2: HandOver { broker: BrokerId, epoch: BrokerEpoch } -> Accepted;
     /// A leader reports followers that lack records which they had acknowledged.
     since 3: ReportLostReplicas { broker: BrokerId, epoch: BrokerEpoch, replicas: Vec<LostReplica> } -> Accepted;

@@ -83,6 +83,8 @@ pub(crate) struct Isr {
     not_before: Monotonic,
     /// See [`View::deaf_at`].
     deaf_at: Option<Monotonic>,
+    /// See [`View::ticked`].
+    ticked: Monotonic,
     injected: InjectedFaults,
 }
 
@@ -116,6 +118,7 @@ impl Isr {
             is_in_doubt: false,
             not_before: now,
             deaf_at: None,
+            ticked: now,
             injected,
         };
         // No replica has acknowledged yet, so there is no high watermark to check members against.
@@ -197,10 +200,10 @@ impl Isr {
         is_new
     }
 
-    /// The log, which ended at `end_offset` until now, is about to grow to `grown_to`.
-    pub(crate) fn on_append(&mut self, end_offset: i64, grown_to: i64, now: Monotonic) {
+    /// The log, which the leader has flushed up to `flushed_end`, is about to grow to `grown_to`.
+    pub(crate) fn on_append(&mut self, flushed_end: FlushedEndOffset, grown_to: i64, now: Monotonic) {
         if !self.others.is_empty() {
-            self.log_ends.note(now, end_offset);
+            self.log_ends.note(now, flushed_end.0);
             // A replica that has not acknowledged yet has `None`, which is less than any offset.
             let flushed_by_all = self.others.iter().map(|replica| replica.flushed_end).min().flatten();
             self.appended.note(now, grown_to, flushed_by_all);
@@ -268,6 +271,14 @@ impl Isr {
         self.deaf_at = Some(now);
     }
 
+    pub(crate) fn on_tick(&mut self, now: Monotonic) {
+        self.ticked = now;
+    }
+
+    pub(crate) fn on_frozen(&mut self, time: Duration, now: Monotonic) {
+        self.others.iter_mut().for_each(|replica| replica.on_frozen(time, now));
+    }
+
     /// A follower's stream has broken.
     pub(crate) fn on_closed(&mut self, broker: BrokerId, now: Monotonic) {
         self.others.iter_mut().filter(|replica| replica.broker == broker).for_each(|replica| replica.close(now));
@@ -296,7 +307,10 @@ impl Isr {
 
     /// Updates which replicas are caught up.
     pub(crate) fn look(&mut self, offsets: &ReplicaOffsets, now: Monotonic) {
-        let view = view(&self.log_ends, self.lag_limits, self.deaf_at, offsets, now);
+        if offsets.flushed_end().0 < offsets.log_end().0 {
+            self.log_ends.note(now, offsets.flushed_end().0);
+        }
+        let view = View::of(offsets, &self.log_ends, self.lag_limits, self.deaf_at, self.ticked, now);
         self.others.iter_mut().for_each(|replica| replica.look(&view));
         self.forget_lapsed_sample(now);
         let Some(sample) = self.sample else { return };
@@ -441,14 +455,4 @@ impl Isr {
             false => replica.may_be_member || replica.is_caught_up || replica.pace.is_slow,
         })
     }
-}
-
-fn view<'a>(
-    log_ends: &'a LogEndHistory,
-    limits: LagLimits,
-    deaf_at: Option<Monotonic>,
-    offsets: &ReplicaOffsets,
-    now: Monotonic,
-) -> View<'a> {
-    View { now, high_watermark: offsets.high_watermark().0, log_end: offsets.log_end().0, log_ends, limits, deaf_at }
 }

@@ -178,7 +178,7 @@ impl Leader {
         if log_end == self.offsets.flushed_end().0 {
             self.waiters.await_flush_after(self.offsets.flushed_end(), now);
         }
-        self.isr.on_append(log_end, end.0, now);
+        self.isr.on_append(self.offsets.flushed_end(), end.0, now);
         self.offsets.append_to(end);
     }
 
@@ -358,7 +358,13 @@ impl Leader {
         self.expire(now, fx);
     }
 
+    /// The next tick comes this `time` too late, because the process has stood still.
+    pub fn on_frozen(&mut self, time: Duration, now: Monotonic) {
+        self.isr.on_frozen(time, now);
+    }
+
     fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
+        self.isr.on_tick(now);
         self.waiters.expire(now, self.offsets.flushed_end(), self.client_start(), fx);
         self.reevaluate(now, fx);
     }

@@ -1,9 +1,11 @@
-//! Remembers the leader's log end offset at recent points in time. A replica that has flushed up to such an offset has
-//! all records that existed at that time.
+//! Remembers the end of the leader's flushed log at recent points in time. A replica that has flushed up to such an
+//! offset has all records that the leader's own disk had at that time.
 //!
 //! *Which core*: the leader's shard.
 //! *Invariants*: times and offsets both rise along the ring; the ring covers its whole time span, or everything since
 //! the leadership began.
+//! *Why* not the end in memory: if all disks pause or are overloaded, no follower is to blame for what the leader has not
+//! flushed either, and the high watermark would not move without that follower.
 //! *Why* a history and not the time of the last fetch, as in Kafka: our followers do not fetch, so an ack may refer to
 //! an append several round trips ago. And an idle partition needs neither acks nor a timer to stay in sync.
 
@@ -29,7 +31,7 @@ impl LogEndHistory {
         LogEndHistory { entries: [(Monotonic(0), 0); ENTRIES], count: 0, spacing: time / (ENTRIES as u32 - 2) }
     }
 
-    /// The log, which ended at `end_offset` until `now`, is about to grow.
+    /// The leader has flushed up to `end_offset` at `now`, and that offset is about to grow.
     pub(crate) fn note(&mut self, now: Monotonic, end_offset: i64) {
         if let Some((newest, _)) = self.newest_first().next()
             && now.since(*newest) < self.spacing

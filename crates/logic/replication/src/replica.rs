@@ -12,7 +12,7 @@ use model::{BrokerEpoch, BrokerId, Monotonic};
 
 use crate::limits;
 use crate::log_end_history::LogEndHistory;
-use crate::offsets::HighWatermark;
+use crate::offsets::{HighWatermark, ReplicaOffsets};
 use crate::pace::Pace;
 
 /// Identifies a session, which a follower opens with a partition's leader on a replication stream. Each ack, and all
@@ -27,7 +27,7 @@ pub(crate) struct ReplicationSession {
 /// How far behind a replica may be and still be in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LagLimits {
-    /// `replica.lag.time.max.ms`: the maximum time since the replica was last fully caught up.
+    /// `replica.lag.time.max.ms`: the maximum time since the replica last had all that the leader had flushed.
     pub time: Duration,
     /// `replica.lag.max.messages`, if it is set.
     pub records: Option<i64>,
@@ -86,12 +86,30 @@ impl fmt::Display for Lag {
 /// The leader's state, with which replicas are compared.
 pub(super) struct View<'a> {
     pub(super) now: Monotonic,
+    /// The leader's last tick. Only a tick finds a member late, because only then does the leader know whether its own
+    /// process was frozen.
+    pub(super) ticked: Monotonic,
     pub(super) high_watermark: i64,
+    pub(super) flushed_end: i64,
     pub(super) log_end: i64,
     pub(super) log_ends: &'a LogEndHistory,
     pub(super) limits: LagLimits,
     /// When the leader last knew no controller. Its own network, or the whole one, may have been away until then.
     pub(super) deaf_at: Option<Monotonic>,
+}
+
+impl<'a> View<'a> {
+    pub(super) fn of(
+        offsets: &ReplicaOffsets,
+        log_ends: &'a LogEndHistory,
+        limits: LagLimits,
+        deaf_at: Option<Monotonic>,
+        ticked: Monotonic,
+        now: Monotonic,
+    ) -> View<'a> {
+        let (high_watermark, flushed_end) = (offsets.high_watermark().0, offsets.flushed_end().0);
+        View { now, ticked, high_watermark, flushed_end, log_end: offsets.log_end().0, log_ends, limits, deaf_at }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -243,11 +261,18 @@ impl Replica {
                 self.broke_at = self.closed_at;
             }
             self.broke_at.take_if(|_| self.is_open && end >= view.log_end);
-            let known = if end >= view.log_end { Some(view.now) } else { view.log_ends.caught_up_at(end) };
+            let known = if end >= view.flushed_end { Some(view.now) } else { view.log_ends.caught_up_at(end) };
             self.caught_up_at = self.caught_up_at.max(known);
         }
         self.is_caught_up = self.why_not_caught_up(view).is_none();
         self.chase = self.next_chase(view);
+    }
+
+    /// The leader's process has stood still for this `time`, which does not count against a member.
+    pub(super) fn on_frozen(&mut self, time: Duration, now: Monotonic) {
+        if self.is_member {
+            self.caught_up_at = self.caught_up_at.map(|at| at.after(time).min(now));
+        }
     }
 
     /// Until the next `look`, the replica does not count as caught up, and producers do not wait for it to join.
@@ -274,7 +299,7 @@ impl Replica {
     /// other replica must have one and make progress.
     pub(super) fn why_not_caught_up(&self, view: &View<'_>) -> Option<Lag> {
         let behind = self.flushed_end.map(|end| view.log_end - end);
-        let late = self.caught_up_at.map(|at| view.now.since(at));
+        let late = self.caught_up_at.map(|at| if self.is_member { view.ticked } else { view.now }.since(at));
         if self.is_member && self.flushed_end.is_some_and(|end| end < view.high_watermark) {
             Some(Lag::Lost)
         } else if late.is_none_or(|late| late > view.limits.time) {

@@ -76,6 +76,7 @@ fn fuzz_a_metadata_request_and_its_outcome_are_read_or_refused() {
         applied: 7,
         stalled_followers: Vec::new(),
         sheds_leaders: false,
+        disk: Default::default(),
     }
     .into();
     let outcomes: [Result<Reply, SubmitError>; 2] =

@@ -41,6 +41,12 @@ bugs! {
     "count-deafness": broker.count_deafness,
         Aim { features: &[Cluster], strikes: &[Delay], tune: with_a_gap_in_the_network },
         [Availability];
+    "judge-stalls-by-age": broker.judge_stalls_by_age,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: with_overloaded_disks },
+        [Availability];
+    "hand-over-blindly": broker.hand_over_blindly,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: with_a_pause_of_all_disks },
+        [Availability];
     "refill-drained-brokers": broker.refill_drained_brokers,
         Aim { features: &[Cluster, Balance], strikes: &[Kill], tune: with_time_to_recover },
         [OneHistory, Balanced];

@@ -475,3 +475,11 @@ pub(super) fn with_a_flapping_link(mix: &mut Mix) {
 pub(super) fn with_a_gap_in_the_network(mix: &mut Mix) {
     with_only(mix, Slip::NetworkGap);
 }
+
+pub(super) fn with_overloaded_disks(mix: &mut Mix) {
+    with_only(mix, Slip::Overload);
+}
+
+pub(super) fn with_a_pause_of_all_disks(mix: &mut Mix) {
+    with_only(mix, Slip::DiskPause);
+}

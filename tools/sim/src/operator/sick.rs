@@ -17,8 +17,8 @@ use crate::check::Checker;
 use crate::client::rpc::{self, PRODUCE_VERSION, TIMEOUT_MS};
 use crate::world::{MS, SECOND};
 
-const TOPIC: &str = "lasting";
-const MIN_INSYNC_REPLICAS: usize = 2;
+pub(super) const TOPIC: &str = "lasting";
+pub(super) const MIN_INSYNC_REPLICAS: usize = 2;
 /// Larger than a packet that passes a narrow link.
 const RECORD_BYTES: usize = 8 << 10;
 /// A partition must serve again within this time. A request to a leader that hangs takes 5 s of it.
@@ -83,16 +83,19 @@ impl Operator<'_> {
         Ok(())
     }
 
+    /// Creates the topic through this broker. Returns whether all its partitions serve, in a whole cluster.
+    pub(super) fn create_probed_topic(&mut self, broker: i32, partitions: i32) -> Step<bool> {
+        let configs = [("min.insync.replicas", "2")];
+        self.ask(broker, requests::create_topic(TOPIC, partitions, 3, &configs).with_timeout_ms(TIMEOUT_MS), 4)?;
+        Ok(self.image().topic_by_name(TOPIC).is_some()
+            && self.until("all partitions serve", PATIENCE_NS, |it| it.probe(&[]))?
+            && self.until_whole()?)
+    }
+
     /// Creates the topic, and chooses as many brokers as the voters can spare. `None` if it does not come to that.
     fn prepare(&mut self) -> Step<Option<Vec<i32>>> {
         let (all, image) = (self.shuffled(self.all()), self.image());
-        let configs = [("min.insync.replicas", "2")];
-        self.ask(all[0], requests::create_topic(TOPIC, all.len() as i32, 3, &configs).with_timeout_ms(TIMEOUT_MS), 4)?;
-        let is_created = self.image().topic_by_name(TOPIC).is_some();
-        if !(is_created
-            && self.until("all partitions serve", PATIENCE_NS, |it| it.probe(&[]))?
-            && self.until_whole()?)
-        {
+        if !self.create_probed_topic(all[0], all.len() as i32)? {
             return self.end().map(|()| None);
         }
         let spared = self.run.world.dice.random_range(1..=(all.len() - 1) / 2);
@@ -101,7 +104,7 @@ impl Operator<'_> {
         if 2 * sick_voters >= image.voters().len() { self.end().map(|()| None) } else { Ok(Some(sick)) }
     }
 
-    fn end(&mut self) -> Step {
+    pub(super) fn end(&mut self) -> Step {
         self.run.world.net.heal_all();
         self.until_whole()?;
         let broker = self.any();

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    Build, Decision, Liveness, MembersError, Rules, Standings, adopt_log, allocate_producer_ids, alter_configs,
-    alter_credentials, alter_isr, alter_quotas, bind_voter, check_member, create_acls, create_offsets_topic,
-    create_partitions, create_topics, create_transactions_topic, declare_defaults, delete_acls, delete_topics,
-    elect_leaders, hand_over, hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level, reassign_partitions,
-    register_broker, release_replica, report_failed_logs, report_lost_replicas, report_missing_logs,
-    report_repaired_logs, set_vote, step_down, unregister_broker,
+    Build, Decision, HeartbeatReply, Liveness, MembersError, Rules, Standings, adopt_log, allocate_producer_ids,
+    alter_configs, alter_credentials, alter_isr, alter_quotas, bind_voter, check_member, create_acls,
+    create_offsets_topic, create_partitions, create_topics, create_transactions_topic, declare_defaults, delete_acls,
+    delete_topics, elect_leaders, hand_over, hand_over_damaged, hand_over_replicas, heartbeat, join, raise_level,
+    reassign_partitions, register_broker, release_replica, report_failed_logs, report_lost_replicas,
+    report_missing_logs, report_repaired_logs, set_vote, step_down, unregister_broker,
 };
 use metadata::controller::{
     commit_tiers, declare_settings, forget_tier, hide_topics, make_room, purge_topics, set_store, undelete_topic,
@@ -92,7 +92,9 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             bind_voter(image, *node, *directory_id).map(Reply::BindVoter)
         }
         Request::Heartbeat(beat) => {
-            heartbeat(image, beat, liveness.known_everywhere(image), rules).map(Reply::Heartbeat)
+            let disks = standings.disk_advice(image, beat.broker, now);
+            heartbeat(image, beat, liveness.known_everywhere(image), rules)
+                .map(|reply| Reply::Heartbeat(reply.map(|reply| HeartbeatReply { disks, ..reply })))
         }
         Request::AlterIsr(AlterIsr { broker, epoch, proposals }) => {
             let admission = |member, id| standings.admission(member, id, now);
@@ -128,9 +130,11 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
             outcome: Reply::DescribeBalance(balancer.describe(image, rules, standings, now)),
             changes: Vec::new(),
         },
-        Request::HandOver(HandOver { broker, epoch }) => hand_over(image, *broker, *epoch, rules).map(Reply::HandOver),
+        Request::HandOver(HandOver { broker, epoch }) => {
+            hand_over(image, *broker, *epoch, (standings, now), rules).map(Reply::HandOver)
+        }
         Request::HandOverReplicas(HandOverReplicas { broker, epoch, partitions }) => {
-            hand_over_replicas(image, *broker, *epoch, partitions, rules).map(Reply::HandOverReplicas)
+            hand_over_replicas(image, *broker, *epoch, partitions, (standings, now), rules).map(Reply::HandOverReplicas)
         }
         Request::ReleaseReplica(ReleaseReplica { broker, epoch, partition }) => {
             release_replica(image, *broker, *epoch, *partition, rules).map(Reply::ReleaseReplica)

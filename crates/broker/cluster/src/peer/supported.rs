@@ -19,7 +19,7 @@
 //! | 11 | leaders tell coordinators where a share group begins |
 //! | 12 | followers grant the windows of replication streams |
 //! | 13 | heartbeats name the followers to which replication has stalled, and ask to shed leaderships |
-//! | 14 | brokers report each of their disks, and ask leaders for the sizes of partitions |
+//! | 14 | heartbeats warn of slow and stalled disks, and their replies advise; brokers report each disk, and ask for sizes |
 
 use model::level;
 

@@ -217,6 +217,7 @@ impl Group {
                 applied,
                 stalled_followers: Vec::new(),
                 sheds_leaders: false,
+                disk: Default::default(),
             }
             .into(),
         )
@@ -419,6 +420,7 @@ fn a_controller_that_stops_does_not_tell_a_caller_that_its_own_node_does() {
         applied: 0,
         stalled_followers: Vec::new(),
         sheds_leaders: false,
+        disk: Default::default(),
     };
     assert_eq!(group.ask(other, beat.into()), Err(SubmitError::Unknown));
 }

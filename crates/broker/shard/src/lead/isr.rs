@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use metadata::request as metadata_request;
-use model::{IsrAnswer, IsrProposal};
+use model::{IsrAnswer, IsrProposal, Monotonic};
 
 use super::Leaders;
 use crate::replicas::Role;
@@ -28,8 +28,9 @@ impl Leaders {
             loop {
                 let is_produce_waiting = self.replicas.produces.pending.has_waiters();
                 let pause = if is_produce_waiting { limits::PRODUCE_TIMEOUT_SWEEP } else { limits::ISR_CHECK_INTERVAL };
+                let due = self.cx.rt.now().after(pause);
                 self.cx.rt.sleep(pause).await;
-                let needs_timer = self.tick(controller_timeout) | self.look_for_stalls();
+                let needs_timer = self.tick(due, controller_timeout) | self.look_for_stalls();
                 if !needs_timer && !is_produce_waiting {
                     break;
                 }
@@ -65,9 +66,10 @@ impl Leaders {
         proposals.iter().filter(|proposal| is_new(proposal)).cloned().collect()
     }
 
-    /// Runs the leaders' timers. Returns whether some leader still needs its timer.
-    fn tick(&self, controller_timeout: Duration) -> bool {
+    /// Runs the leaders' timers, which were `due` by now. Returns whether some leader still needs its timer.
+    fn tick(&self, due: Monotonic, controller_timeout: Duration) -> bool {
         let now = self.cx.rt.now();
+        let frozen = Some(now.since(due)).filter(|late| *late >= limits::ISR_CHECK_INTERVAL);
         let has_controller = self.cx.image().controller().is_some();
         self.replicas.refuse_early(now);
         self.replicas.update(|table, effects| {
@@ -76,6 +78,7 @@ impl Leaders {
                 if !leading.leader.needs_tick() {
                     return false;
                 }
+                frozen.into_iter().for_each(|time| leading.leader.on_frozen(time, now));
                 match has_controller {
                     true => leading.leader.on_tick(now, effects),
                     false => leading.leader.on_tick_without_controller(now, controller_timeout, effects),

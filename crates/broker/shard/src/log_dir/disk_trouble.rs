@@ -1,5 +1,5 @@
 //! Detects a disk that has not worked for some seconds: it stalls, is full, or cannot be read. Until it works again,
-//! other in-sync replicas lead this broker's partitions, or only those of the directory.
+//! other in-sync replicas lead this broker's partitions, or only those of the directory, if their disks do better.
 //!
 //! *Invariants*: no decision here is permanent: once the disk works again, the broker uses it again, and its replicas
 //! rejoin the ISR.
@@ -8,11 +8,17 @@
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
+use std::rc::Rc;
 use std::time::Duration;
 
+use model::injected::InjectedFaults;
 use model::{Monotonic, PartitionId};
+use storage::drive::{Progress, StallWatch};
 
 use super::LogDir;
+
+/// How often a probe looks whether the drive has completed anything.
+const PROBE_POLL: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
@@ -31,16 +37,23 @@ impl fmt::Display for Trouble {
     }
 }
 
-/// Recent failures of the disk. Stalls of the shard's own writes are not recorded here: they show in the duration of
-/// the writes in flight.
+/// Recent failures of the disk.
 #[derive(Default)]
 pub(super) struct DiskHealth {
+    stall: RefCell<StallWatch>,
     full: Failing,
     unreadable: Failing,
     /// The result of the last check.
     trouble: Cell<Option<Trouble>>,
     /// Logs whose last operation failed for lack of space or because the disk could not be read.
     postponed: RefCell<Vec<PartitionId>>,
+}
+
+impl DiskHealth {
+    pub(super) fn new(progress: Progress, injected: &InjectedFaults) -> DiskHealth {
+        let progress = if injected.judge_stalls_by_age.is_on() { Progress::default() } else { progress };
+        DiskHealth { stall: RefCell::new(StallWatch::new(progress)), ..DiskHealth::default() }
+    }
 }
 
 /// The times of the first and the last failure in a series.
@@ -98,7 +111,8 @@ impl LogDir {
                 Some(trouble) => {
                     let whose = if self.concerns_broker(trouble) { "this broker's" } else { "this directory's" };
                     tracing::warn!(
-                        "{trouble}: until it works again, other in-sync replicas lead {whose} partitions ({path})"
+                        "{trouble}: until it works again, in-sync replicas with working disks lead {whose} partitions \
+                         ({path})"
                     );
                 }
                 None => tracing::info!("the disk works again ({path})"),
@@ -127,11 +141,35 @@ impl LogDir {
         self.health.unreadable.lasts(now).then_some(Trouble::IsUnreadable)
     }
 
+    /// Whether writes have waited for `time`, in which the drive has completed nothing for any shard.
     pub(crate) fn disk_stalls_for(&self, time: Duration) -> bool {
-        self.failure().is_none() && self.has_stalled(self.cx.rt.now(), time)
+        self.watch_for_stall().is_some_and(|watch| watch.stall() >= time)
     }
 
-    /// Has a write in flight taken at least `time` by `now`?
+    /// Takes a look at the drive's progress. Returns `None` if no write waits for the drive.
+    pub(crate) fn watch_for_stall(&self) -> Option<StallWatch> {
+        let since = self.writes_since().filter(|_| self.failure().is_none());
+        let mut watch = self.health.stall.borrow_mut();
+        watch.look(self.cx.rt.now(), since);
+        since.map(|_| watch.clone())
+    }
+
+    /// Waits until the drive completes a write. An idle drive gets one for this purpose.
+    pub(crate) async fn probe_disk(self: &Rc<Self>) {
+        let (dir, before) = (self.clone(), self.barrier.progress.completed());
+        self.cx.rt.spawn(async move {
+            if let Err(error) = dir.barrier.probe(&dir.disk, dir.path()).await
+                && !error.is_shortage()
+            {
+                dir.on_flush_failed(&error);
+            }
+        });
+        while self.barrier.progress.completed() == before {
+            self.cx.rt.sleep(PROBE_POLL).await;
+        }
+    }
+
+    /// Has a write in flight taken at least `time` by `now`? The drive may merely be busy.
     pub(crate) fn has_stalled(&self, now: Monotonic, time: Duration) -> bool {
         self.writes_since().is_some_and(|begun| now.since(begun) >= time)
     }

@@ -14,22 +14,23 @@ use model::PartitionId;
 use storage::log::OldSegment;
 
 use super::Logs;
-use crate::log_dir::LogDir;
+use crate::log_dir::{LogDir, Trouble};
 
 impl Logs {
     /// Checks the disks for as long as the shard lives. Each check retries the logs whose operations have failed, and so
     /// soon shows whether a disk works again.
     pub(crate) async fn watch_disks(self: Rc<Self>) {
-        let mut had_trouble = false;
+        let mut has_failed = false;
         loop {
             self.cx.rt.sleep(limits::DISK_CHECK_INTERVAL).await;
-            let mut concerns_broker = false;
+            let (mut stalls, mut fails) = (false, false);
             for dir in self.dirs.working() {
                 if !self.cx.is_stopping() {
                     self.retry_postponed(dir);
                 }
                 match dir.check_disk() {
-                    Some(trouble) if dir.concerns_broker(trouble) => concerns_broker = true,
+                    Some(Trouble::Stalls) => stalls = true,
+                    Some(trouble) if dir.concerns_broker(trouble) => fails = true,
                     Some(_) => self.cx.rt.spawn(self.clone().hand_over(self.replicas_in(dir))),
                     None => {}
                 }
@@ -37,8 +38,9 @@ impl Logs {
             if self.dirs.working().any(|dir| dir.is_at_limit()) {
                 self.full_disk_remedies.ask_leaders_to_refuse();
             }
-            self.cx.disk_status.on_checked(std::mem::replace(&mut had_trouble, concerns_broker), concerns_broker);
-            self.cx.metrics.set_disk_trouble(concerns_broker);
+            self.cx.disk_status.on_checked(std::mem::replace(&mut has_failed, fails), fails);
+            self.cx.disk_status.set_watches(self.cx.id, self.dirs.working().filter_map(|dir| dir.watch_for_stall()));
+            self.cx.metrics.set_disk_trouble(stalls || fails);
         }
     }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::succession::{Records, Restarted};
-use super::{Decision, Rules, placement, succession};
+use super::{Decision, DiskAdvice, Rules, placement, succession};
 use crate::change::{
     self, Action, BeginLeaving, Change, FenceBrokers, PRODUCER_ID_BLOCK, PartitionChange, Reason, RegisterBroker,
 };
@@ -103,12 +103,14 @@ pub fn recompute_leaders(image: &Image, rules: &Rules) -> Vec<Change> {
     succession::changes(partitions, Reason::Reconfigured)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply {
     /// Whether the broker is fenced, and so may not lead.
     pub fenced: bool,
     /// Whether the broker may stop: it leads no partition, and all live brokers know that.
     pub may_leave: bool,
+    #[serde(with = "Since::<14>")]
+    pub disks: DiskAdvice,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -142,7 +144,7 @@ pub fn heartbeat(
         Ok(broker) => broker,
         Err(error) => return Decision::nothing(Err(error)),
     };
-    let reply = |fenced, may_leave| Ok(HeartbeatReply { fenced, may_leave });
+    let reply = |fenced, may_leave| Ok(HeartbeatReply { fenced, may_leave, disks: DiskAdvice::default() });
     match broker.leaving {
         _ if broker.fenced && (beat.wants_to_leave || broker.leaving.is_some()) => Decision::nothing(reply(true, true)),
         None if beat.wants_to_leave => {

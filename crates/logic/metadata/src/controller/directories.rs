@@ -67,25 +67,6 @@ pub fn report_missing_logs(
     Decision { outcome: Ok(()), changes: changes(changed.collect(), Reason::LogsFailed) }
 }
 
-/// Does for some replicas of a broker what [`super::hand_over()`] does for all.
-pub fn hand_over_replicas(
-    image: &Image,
-    broker: BrokerId,
-    epoch: BrokerEpoch,
-    partitions: &[PartitionId],
-    rules: &Rules,
-) -> Decision<Result<(), IncarnationError>> {
-    if let Err(error) = incarnation(image, broker, epoch) {
-        return Decision::nothing(Err(error));
-    }
-    let changed = partitions.iter().filter_map(|id| {
-        let (before, policy) = with_policy(image, *id, rules)?;
-        let after = succession::recompute_leader(before, |other| image.lives(other) && other != broker, policy)?;
-        after.leader.is_some_and(|leader| before.isr.contains(&leader)).then_some((*id, after))
-    });
-    Decision { outcome: Ok(()), changes: changes(changed.collect(), Reason::DiskFails) }
-}
-
 /// Whether the broker's replica is still on its first copy, or else all other synchronous replicas are in sync, and are
 /// enough for acks=-1.
 pub fn can_do_without(partition: &Partition, broker: BrokerId, min_insync_replicas: usize) -> bool {
@@ -118,7 +99,7 @@ pub fn release_replica(
     Decision { outcome: Ok(()), changes: changes(released.into_iter().collect(), Reason::Asked) }
 }
 
-fn with_policy<'a>(image: &'a Image, id: PartitionId, rules: &Rules) -> Option<(&'a Partition, Policy)> {
+pub(super) fn with_policy<'a>(image: &'a Image, id: PartitionId, rules: &Rules) -> Option<(&'a Partition, Policy)> {
     let topic = image.topic(id.topic_id)?;
     Some((topic.partition(id.partition)?, Policy::of(&topic.configs, rules)))
 }
@@ -130,9 +111,10 @@ fn changes(changed: BTreeMap<PartitionId, Partition>, reason: Reason) -> Vec<Cha
 
 #[cfg(test)]
 mod tests {
-    use model::Id;
+    use model::{Id, Monotonic};
 
     use super::super::tests::{image_of, register_and_unfence, rules};
+    use super::super::{DiskPace, Standings, hand_over_replicas};
     use super::*;
     use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
 
@@ -183,9 +165,24 @@ mod tests {
         assert_eq!(released(&[1, 2]), (Some(1), 0, [vec![1, 2], vec![], vec![]]));
     }
 
+    /// The state after a hand-over, while the disks of these brokers stall.
+    fn handed_over(state: (&[i32], &[i32]), stalled: &[i32]) -> State {
+        let (mut standings, now) = (Standings::new(&rules()), Monotonic(0));
+        stalled.iter().for_each(|broker| standings.on_disk_pace(BrokerId(*broker), DiskPace::Stalled, now));
+        after(state, |image, epoch, id| hand_over_replicas(image, ME, epoch, &[id], (&standings, now), &rules()))
+    }
+
+    #[test]
+    fn only_a_replica_with_a_sound_disk_takes_over() {
+        assert_eq!(handed_over((&[1, 2, 3], &[]), &[2]), (Some(3), 1, [vec![2, 3], vec![], vec![]]));
+        assert_eq!(handed_over((&[1, 2], &[]), &[3]), (Some(2), 1, [vec![2], vec![1], vec![]]), "below the minimum");
+        assert_eq!(handed_over((&[1, 2, 3], &[]), &[2, 3]), (Some(1), 0, [vec![1, 2, 3], vec![], vec![]]));
+        assert_eq!(handed_over((&[2, 1], &[]), &[2]), (Some(2), 0, [vec![2, 1], vec![], vec![]]), "as a follower");
+    }
+
     #[test]
     fn only_an_in_sync_replica_takes_over() {
-        let handed = |state| after(state, |image, epoch, id| hand_over_replicas(image, ME, epoch, &[id], &rules()));
+        let handed = |state| handed_over(state, &[]);
         assert_eq!(handed((&[1, 2, 3], &[])), (Some(2), 1, [vec![2, 3], vec![], vec![]]));
         assert_eq!(handed((&[1], &[2])), (Some(1), 0, [vec![1], vec![2], vec![]]));
     }

@@ -3,7 +3,8 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: only replicas with every committed record take over, whatever `unclean.leader.election.enable` says. A
-//! partition without such a replica does not change: the fault may be over in a moment.
+//! partition does not change unless such a replica is better off: the fault may be over in a moment, and a pause that all
+//! disks share is no reason to change anything.
 //! *Not here*: how the broker's replicas rejoin the ISR (the same way as any lagging replica), and when it leads again
 //! (`standing`).
 
@@ -12,34 +13,75 @@ use std::collections::BTreeSet;
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
 
 use super::brokers::incarnation;
+use super::directories::with_policy;
 use super::succession::{self, Policy};
 use super::{Decision, IncarnationError, Rules, Standings};
-use crate::change::{Change, PartitionChange, Reason};
+use crate::change::{Change, Reason};
 use crate::image::{BrokerList, Image, Partition};
 
-/// Moves leadership away from a broker that can currently neither write nor read.
+/// Takes the replicas of a broker that can currently neither write nor read out of the ISR, with their leaderships.
 pub fn hand_over(
     image: &Image,
     broker: BrokerId,
     epoch: BrokerEpoch,
+    standings: (&Standings, Monotonic),
     rules: &Rules,
+) -> Decision<Result<(), IncarnationError>> {
+    let all = image.topics().flat_map(|topic| {
+        let policy = Policy::of(&topic.configs, rules);
+        let id = |partition| PartitionId { topic_id: topic.id, partition };
+        topic.partitions.iter().map(move |(index, partition)| (id(*index), &**partition, policy))
+    });
+    hand_over_each(image, broker, epoch, all, standings)
+}
+
+/// Does for some replicas of a broker what [`hand_over()`] does for all.
+pub fn hand_over_replicas(
+    image: &Image,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    partitions: &[PartitionId],
+    standings: (&Standings, Monotonic),
+    rules: &Rules,
+) -> Decision<Result<(), IncarnationError>> {
+    let some = BTreeSet::from_iter(partitions).into_iter().filter_map(|id| {
+        let (partition, policy) = with_policy(image, *id, rules)?;
+        Some((*id, partition, policy))
+    });
+    hand_over_each(image, broker, epoch, some, standings)
+}
+
+/// Changes those partitions that have another in-sync replica with a sound disk, even if they fall below their minimum.
+/// That replica leads where the broker did.
+fn hand_over_each<'a>(
+    image: &Image,
+    broker: BrokerId,
+    epoch: BrokerEpoch,
+    partitions: impl Iterator<Item = (PartitionId, &'a Partition, Policy)>,
+    (standings, now): (&Standings, Monotonic),
 ) -> Decision<Result<(), IncarnationError>> {
     if let Err(error) = incarnation(image, broker, epoch) {
         return Decision::nothing(Err(error));
     }
-    let works = |other| image.lives(other) && other != broker;
-    let mut partitions = succession::recompute_all(image, rules, works, None);
-    partitions.retain(|change| leads_in_sync(image, change));
-    Decision { outcome: Ok(()), changes: succession::changes(partitions, Reason::DiskFails) }
-}
-
-fn leads_in_sync(image: &Image, change: &PartitionChange) -> bool {
-    let id = PartitionId { topic_id: change.topic_id.into(), partition: change.partition.partition };
-    image.partition(id).is_some_and(|before| before.isr.contains(&BrokerId(change.partition.leader)))
+    let changed =
+        partitions.filter(|(_, before, _)| before.isr.contains(&broker)).filter_map(|(id, before, policy)| {
+            let stays = |other: &BrokerId| *other != broker && image.lives(*other) && !before.offline.contains(other);
+            let isr: BrokerList = before.isr.iter().copied().filter(stays).collect();
+            let is_better_off = |other: &BrokerId| isr.contains(other) && standings.has_sound_disk_for(*other, id, now);
+            let successor = before.replicas.iter().copied().find(is_better_off)?;
+            let leader = before.leader.filter(stays).unwrap_or(successor);
+            Some(succession::change(
+                id.topic_id,
+                id.partition,
+                &succession::successor(before, isr, Some(leader), policy),
+            ))
+        });
+    Decision { outcome: Ok(()), changes: succession::changes(changed.collect(), Reason::DiskFails) }
 }
 
 /// Moves each partition whose leader reaches too few followers for acks=-1 to the followers that it cannot reach, if those
-/// are enough by themselves. Followers that are merely slow never cause this, because they go on acknowledging.
+/// are enough by themselves. Followers that are merely slow never cause this: they go on acknowledging,
+/// or their heartbeats say that they wait for their disks.
 ///
 /// Records with acks=1 that only the leader has are lost, as if it had died.
 pub fn relieve_cut_off(image: &Image, standings: &Standings, rules: &Rules, now: Monotonic) -> Vec<Change> {

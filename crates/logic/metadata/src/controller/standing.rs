@@ -14,7 +14,7 @@ use model::injected::Fault;
 use model::standing::{Failure, Standing};
 use model::{BrokerId, Monotonic, PartitionId};
 
-use super::{Admission, Rules};
+use super::{Admission, DiskAdvice, DiskPace, Rules};
 use crate::change::{Action, Change, PartitionChange, Reason};
 use crate::image::Image;
 
@@ -41,11 +41,18 @@ const FORGOTTEN_AFTER_ROUNDS: u32 = 60;
 pub struct Standings {
     round: Duration,
     forgets_failures: Fault,
+    ignores_warnings: Fault,
     brokers: BTreeMap<BrokerId, Evidence>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Evidence {
+    /// From the broker's latest heartbeat.
+    pace: DiskPace,
+    /// When `pace` last became [`DiskPace::Stalled`].
+    stall_began: Option<Monotonic>,
+    /// When `pace` last stopped warning. After a shared pause, the other brokers' reports may still be on their way.
+    warning_ended: Option<Monotonic>,
     /// When the broker last reported that its disk does not work.
     disk_reported: Option<Monotonic>,
     /// The same for the replicas of single data directories.
@@ -82,7 +89,19 @@ fn counts(reported: Monotonic, now: Monotonic) -> bool {
 impl Standings {
     pub fn new(rules: &Rules) -> Standings {
         let round = rules.balance_interval.map_or(ROUND_MAX, |interval| interval.min(ROUND_MAX));
-        Standings { round, forgets_failures: rules.injected.forget_failures, brokers: BTreeMap::new() }
+        let (forgets_failures, ignores_warnings) = (rules.injected.forget_failures, rules.injected.hand_over_blindly);
+        Standings { round, forgets_failures, ignores_warnings, brokers: BTreeMap::new() }
+    }
+
+    pub fn on_disk_pace(&mut self, broker: BrokerId, pace: DiskPace, now: Monotonic) {
+        let evidence = self.brokers.entry(broker).or_default();
+        let before = std::mem::replace(&mut evidence.pace, pace);
+        if pace == DiskPace::Stalled && before != pace {
+            evidence.stall_began = Some(now);
+        }
+        if before.warns() && !pace.warns() {
+            evidence.warning_ended = Some(now);
+        }
     }
 
     /// The broker's disk does not work. It repeats the report with each heartbeat.
@@ -99,8 +118,11 @@ impl Standings {
         self.brokers.entry(broker).or_default().replicas_reported.extend(partitions.iter().map(|id| (*id, now)));
     }
 
-    /// A heartbeat of `leader` has named the followers that it cannot replicate to.
+    /// A heartbeat of `leader` has named the followers that it cannot replicate to. A follower that waits for its own
+    /// disk is no evidence against the leader.
     pub fn on_stalls_reported(&mut self, leader: BrokerId, followers: &[BrokerId], now: Monotonic) {
+        let is_quick = |follower: &&BrokerId| self.brokers.get(*follower).is_none_or(|it| it.pace == DiskPace::Quick);
+        let followers = Vec::from_iter(followers.iter().filter(is_quick).copied());
         let stalls = &mut self.brokers.entry(leader).or_default().stalls;
         let first = |follower| stalls.get(follower).map_or(now, |(first, _)| *first);
         *stalls = followers.iter().map(|follower| (*follower, (first(follower), now))).collect();
@@ -179,6 +201,29 @@ impl Standings {
     /// nothing to write.
     pub(super) fn has_disk(&self, broker: BrokerId, now: Monotonic) -> bool {
         !self.brokers.get(&broker).and_then(|it| it.disk_reported).is_some_and(|at| counts(at, now))
+    }
+
+    /// Whether the broker has lately neither reported a failing disk nor warned of a stall.
+    pub fn has_sound_disk(&self, broker: BrokerId, now: Monotonic) -> bool {
+        let has_warned = |it: &Evidence| it.pace.warns() || it.warning_ended.is_some_and(|at| counts(at, now));
+        self.ignores_warnings.is_on()
+            || self.has_disk(broker, now) && !self.brokers.get(&broker).is_some_and(has_warned)
+    }
+
+    /// Whether a replica is better off than one on a broker that asks for a hand-over.
+    pub(super) fn has_sound_disk_for(&self, broker: BrokerId, id: PartitionId, now: Monotonic) -> bool {
+        self.ignores_warnings.is_on() || self.has_sound_disk(broker, now) && self.has_disk_for(broker, id, now)
+    }
+
+    /// What the reply to a heartbeat of `broker` says about the other brokers' disks.
+    pub fn disk_advice(&self, image: &Image, broker: BrokerId, now: Monotonic) -> DiskAdvice {
+        let others = || image.live_brokers().map(|it| it.id).filter(|other| *other != broker);
+        let stall_began = |other| self.brokers.get(&other)?.stall_began;
+        let stalls = self.brokers.get(&broker).is_some_and(|it| it.pace == DiskPace::Stalled);
+        DiskAdvice {
+            must_probe: !stalls && others().filter_map(stall_began).any(|at| counts(at, now)),
+            is_stall_shared: stalls && !others().any(|other| self.has_sound_disk(other, now)),
+        }
     }
 
     /// Whether a replica that has caught up may join the ISR.

@@ -61,6 +61,7 @@ pub(super) fn beat(
         applied: image.version(),
         stalled_followers: Vec::new(),
         sheds_leaders: false,
+        disk: Default::default(),
     };
     heartbeat(image, &beat, image.version(), &rules())
 }
@@ -439,7 +440,8 @@ fn a_broker_with_a_failed_disk_leads_only_where_no_other_replica_is_in_sync() {
     let ids: Vec<TopicId> = (1..=3).map(|low| TopicId(Uuid::from_u64_pair(0, low))).collect();
     image = after(&image, create_topics(&image, &requests, &ids, &rules()).changes);
     let epoch = image.brokers()[&BrokerId(1)].epoch;
-    let decision = hand_over(&image, BrokerId(1), epoch, &rules());
+    let sound = (&Standings::new(&rules()), model::Monotonic(0));
+    let decision = hand_over(&image, BrokerId(1), epoch, sound, &rules());
     assert_eq!(decision.outcome, Ok(()));
     image = after(&image, decision.changes);
     let stands = |topic: usize| {
@@ -447,9 +449,12 @@ fn a_broker_with_a_failed_disk_leads_only_where_no_other_replica_is_in_sync() {
         (partition.leader.unwrap().0, partition.isr.iter().map(|broker| broker.0).collect::<Vec<_>>())
     };
     assert_eq!([stands(0), stands(1), stands(2)], [(1, vec![1]), (2, vec![2, 3]), (2, vec![2])]);
-    assert!(hand_over(&image, BrokerId(1), epoch, &rules()).changes.is_empty(), "said again, it changes nothing");
+    assert!(
+        hand_over(&image, BrokerId(1), epoch, sound, &rules()).changes.is_empty(),
+        "said again, it changes nothing"
+    );
     let stale = BrokerEpoch(epoch.0 - 1);
-    assert!(hand_over(&image, BrokerId(1), stale, &rules()).outcome.is_err());
+    assert!(hand_over(&image, BrokerId(1), stale, sound, &rules()).outcome.is_err());
 }
 
 /// One round of the return to preferred leaders.

@@ -111,6 +111,7 @@ impl Rig {
             applied,
             stalled_followers: Vec::new(),
             sheds_leaders: false,
+            disk: Default::default(),
         };
         self.apply(&heartbeat(&self.image, &beat, applied, &self.rules).changes);
         self.balancer.on_load(broker, &LoadReport::default(), self.now);

@@ -2,9 +2,9 @@
 
 use model::{BrokerId, Monotonic};
 
-use super::{Isr, view};
+use super::Isr;
 use crate::offsets::ReplicaOffsets;
-use crate::replica::{Lag, Mode, Replica};
+use crate::replica::{Lag, Mode, Replica, View};
 
 /// The status of a partition's replicas, as its leader knows it.
 #[derive(Clone, Copy)]
@@ -116,7 +116,8 @@ impl ReplicaStatus<'_> {
     /// Why a replica is not caught up; `None`: it is.
     pub fn lag(&self, broker: BrokerId, offsets: &ReplicaOffsets, now: Monotonic) -> Option<Lag> {
         let replica = self.other(broker)?;
-        let lag = replica.why_not_caught_up(&view(&self.0.log_ends, self.0.lag_limits, self.0.deaf_at, offsets, now));
+        let Isr { log_ends, lag_limits, deaf_at, ticked, .. } = self.0;
+        let lag = replica.why_not_caught_up(&View::of(offsets, log_ends, *lag_limits, *deaf_at, *ticked, now));
         lag.or((!replica.is_caught_up && replica.pace.is_slow).then_some(Lag::Slow))
     }
 

@@ -41,6 +41,8 @@ pub(super) struct ControllerState {
     began: Monotonic,
     rounds: ElectionRounds,
     relieved: Monotonic,
+    /// When the controller last did its duties.
+    worked: Monotonic,
     members: BTreeMap<u64, MemberHeard>,
 }
 
@@ -59,7 +61,7 @@ impl Default for ControllerState {
 impl ControllerState {
     fn new(term: u64, liveness: Liveness, now: Monotonic) -> ControllerState {
         let (balancer, rounds, members) = (Balancer::new(now), ElectionRounds::new(now), BTreeMap::new());
-        ControllerState { term, liveness, balancer, began: now, rounds, relieved: now, members }
+        ControllerState { term, liveness, balancer, began: now, rounds, relieved: now, worked: now, members }
     }
 }
 
@@ -69,10 +71,11 @@ impl Machine {
         let ControllerState { liveness, balancer, rounds, .. } = &mut self.controller_state;
         match request {
             Request::RegisterBroker(RegisterBroker { registration }) => liveness.on_heard(registration.broker, 0, now),
-            Request::Heartbeat(Heartbeat { broker, epoch, applied, stalled_followers, sheds_leaders, .. })
-                if self.proposed.brokers().get(broker).is_some_and(|registered| registered.epoch == *epoch) =>
-            {
+            Request::Heartbeat(Heartbeat {
+                broker, epoch, applied, stalled_followers, sheds_leaders, disk, ..
+            }) if self.proposed.brokers().get(broker).is_some_and(|registered| registered.epoch == *epoch) => {
                 liveness.on_heard(*broker, *applied, now);
+                self.standings.on_disk_pace(*broker, *disk, now);
                 self.standings.on_stalls_reported(*broker, stalled_followers, now);
                 if *sheds_leaders {
                     rounds.on_shedding(*broker, now);
@@ -151,6 +154,7 @@ impl Machine {
                 self.standings.forget_stalls();
             }
         }
+        self.controller_state.worked = now;
         let mut gone = self.controller_state.liveness.expired(&self.proposed, &self.refusals, now);
         // The only member may run standalone, without heartbeats, and no broker could take its place.
         gone.retain(|broker| *broker != self.me.node_id || !self.is_alone());
@@ -183,13 +187,14 @@ impl Machine {
     }
 
     /// When this node was last deaf. As the controller, it is deaf while it hears no majority of the voters, which answer
-    /// each tick. Before its term it was deaf if it heard nobody for longer than a session and an election take.
+    /// each tick, and while its process is frozen. Before its term it was deaf if it heard nobody for longer than a
+    /// session and an election take.
     fn deaf_until(&self, now: Monotonic) -> Option<Monotonic> {
-        let ControllerState { began, members, .. } = &self.controller_state;
+        let ControllerState { began, worked, members, .. } = &self.controller_state;
         let heard_at = |raft_id: &u64| members.get(raft_id).map_or(*began, |heard| heard.at);
         let is_heard = |raft_id: &&u64| **raft_id == self.me.raft_id || now.since(heard_at(raft_id)) < DEAF_AFTER;
         let voters = self.image.voters();
-        if voters.keys().filter(is_heard).count() <= voters.len() / 2 {
+        if voters.keys().filter(is_heard).count() <= voters.len() / 2 || now.since(*worked) >= DEAF_AFTER {
             return Some(now);
         }
         // A lone voter is its own majority. If several brokers fall silent at once, it suspects itself for a while.
@@ -226,10 +231,12 @@ impl Machine {
         heard.filter(move |(_, at)| now.since(*at) <= MEMBER_SILENCE_MAX)
     }
 
-    /// Returns the recently active voter that has replicated the most entries. Ties go to the voter heard from last.
+    /// Returns the recently active voter with a sound disk that has replicated the most entries. Ties go to the voter
+    /// heard from last.
     pub(super) fn best_successor(&self, now: Monotonic) -> Option<u64> {
         let matched = |raft_id| self.raw.raft.prs().get(raft_id).map_or(0, |progress| progress.matched);
-        let voters = self.members_heard(now).filter(|(raft_id, _)| self.proposed.voters().contains_key(raft_id));
+        let is_sound = |voter: &Member| self.standings.has_sound_disk(voter.node_id, now);
+        let voters = self.members_heard(now).filter(|(id, _)| self.proposed.voters().get(id).is_some_and(is_sound));
         voters.max_by_key(|(raft_id, at)| (matched(*raft_id), *at)).map(|(raft_id, _)| raft_id)
     }
 

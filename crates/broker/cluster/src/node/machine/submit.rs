@@ -41,11 +41,12 @@ impl Machine {
         if self.controller_term.is_none() {
             return Err(SubmitError::NotController { controller: self.controller_elsewhere() });
         }
+        self.sync_controller_state(now);
+        // A heartbeat shows that its broker lives, even if it must be refused.
+        self.on_request(request, now);
         if self.waiting.len() >= WAITING_REQUESTS_MAX {
             return Err(SubmitError::Busy);
         }
-        self.sync_controller_state(now);
-        self.on_request(request, now);
         let inputs = DecisionInputs {
             image: &self.proposed,
             rules: &self.rules(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use metadata::image::{Delta, Image};
 use metadata::request::SubmitError;
 use model::Monotonic;
-use raft::eraftpb::{Entry, EntryType};
+use raft::eraftpb::{Entry, EntryType, MessageType};
 use raft::{Ready, StateRole};
 
 use super::{Job, Machine, Output, arrears};
@@ -79,6 +79,13 @@ impl Machine {
         let mut messages = ready.take_persisted_messages();
         if self.rules.injected.send_before_flush.is_on() {
             output.messages.append(&mut messages);
+        }
+        // An answer to a heartbeat promises nothing that must be durable. If it waited behind earlier writes, a pause of
+        // all disks would depose the controller.
+        if self.writing.count > 0 && !self.writing.installs && !ready.must_sync() {
+            output
+                .messages
+                .extend(messages.extract_if(.., |it| it.get_msg_type() == MessageType::MsgHeartbeatResponse));
         }
         // A new commit index alone can wait for the next record, because the next leader restores it. The commit of a
         // membership change cannot wait: after a restart, this node takes its voters from the committed entries.

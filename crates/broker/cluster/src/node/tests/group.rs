@@ -227,7 +227,7 @@ impl Group {
     fn join(&self, member: usize, broker: i32) -> BrokerEpoch {
         let Reply::RegisterBroker(Ok(epoch)) = self.submit(member, registration(broker)).unwrap() else { panic!() };
         let heard = self.submit(member, heartbeat(broker, epoch)).unwrap();
-        assert_eq!(heard, Reply::Heartbeat(Ok(HeartbeatReply { fenced: false, may_leave: false })));
+        assert_eq!(heard, Reply::Heartbeat(Ok(HeartbeatReply::default())));
         epoch
     }
 

@@ -172,6 +172,7 @@ pub(super) fn heartbeat(broker: i32, epoch: BrokerEpoch) -> Request {
         applied: u64::MAX >> 1,
         stalled_followers: Vec::new(),
         sheds_leaders: false,
+        disk: Default::default(),
     }
     .into()
 }

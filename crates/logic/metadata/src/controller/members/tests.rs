@@ -74,6 +74,7 @@ impl Cluster {
             applied,
             stalled_followers: Vec::new(),
             sheds_leaders: false,
+            disk: Default::default(),
         };
         self.take(heartbeat(&self.image, &beat, 0, &rules())).unwrap();
         self.promote();

@@ -75,3 +75,38 @@ fn a_stall_counts_across_gaps_in_the_heartbeats_unless_the_controller_was_deaf()
     let reports = [(0, false), (2_500, false), (7_000, true), (9_500, false), (12_000, false), (17_000, false)];
     assert_eq!(reports.map(|(ms, was_deaf)| is_confirmed(ms, was_deaf)), [false, false, false, false, true, false]);
 }
+
+#[test]
+fn a_warning_counts_until_a_second_after_the_heartbeat_that_ends_it() {
+    let (_, mut standings) = cluster();
+    for (pace, ms) in [(DiskPace::Stalled, 0), (DiskPace::Unproven, 10_000)] {
+        standings.on_disk_pace(ONE, pace, at(ms));
+        assert!(!standings.has_sound_disk(ONE, at(ms + 5_000)));
+        standings.on_disk_pace(ONE, DiskPace::Slow, at(ms + 5_000));
+        assert_eq!([5_999, 6_000].map(|later| standings.has_sound_disk(ONE, at(ms + later))), [false, true]);
+    }
+}
+
+#[test]
+fn the_other_brokers_probe_their_disks_only_when_a_stall_begins() {
+    let (image, mut standings) = cluster();
+    let mut beat = |broker, pace, ms| {
+        standings.on_disk_pace(BrokerId(broker), pace, at(ms));
+        let advice = standings.disk_advice(&image, BrokerId(broker), at(ms));
+        (advice.must_probe, advice.is_stall_shared)
+    };
+    assert_eq!(beat(1, DiskPace::Stalled, 0), (false, false));
+    assert_eq!(beat(2, DiskPace::Quick, 100), (true, false));
+    assert_eq!(beat(2, DiskPace::Unproven, 900), (true, false));
+    assert_eq!(beat(1, DiskPace::Stalled, 950), (false, false));
+    assert_eq!(beat(3, DiskPace::Unproven, 1_000), (false, false));
+    assert_eq!(beat(1, DiskPace::Stalled, 1_200), (false, true));
+}
+
+#[test]
+fn a_follower_that_waits_for_its_disk_does_not_show_that_its_leader_is_cut_off() {
+    let (_, mut standings) = cluster();
+    standings.on_disk_pace(BrokerId(2), DiskPace::Slow, at(0));
+    [0, 4_000].into_iter().for_each(|ms| standings.on_stalls_reported(ONE, &[BrokerId(2), BrokerId(3)], at(ms)));
+    assert_eq!(standings.confirmed_stalls(at(4_000))[&ONE], BTreeSet::from([BrokerId(3)]));
+}

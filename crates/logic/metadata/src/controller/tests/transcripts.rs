@@ -137,6 +137,7 @@ impl Stage {
             applied: self.image.version(),
             stalled_followers: Vec::new(),
             sheds_leaders: false,
+            disk: Default::default(),
         };
         let mut known_everywhere = self.image.version();
         while let Some(word) = words.next() {
@@ -151,7 +152,9 @@ impl Stage {
         }
         let decision = heartbeat(&self.image, &beat, known_everywhere, &rules().under(&self.image));
         self.conclude(decision.map(|result| match result {
-            Ok(heard) => format!("{heard:?}\n"),
+            Ok(HeartbeatReply { fenced, may_leave, .. }) => {
+                format!("HeartbeatReply {{ fenced: {fenced}, may_leave: {may_leave} }}\n")
+            }
             Err(error) => format!("{error:?}: {error}\n"),
         }))
     }
