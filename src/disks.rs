@@ -86,7 +86,7 @@ struct Directory {
     /// The space that replicas may fill, at the last look.
     space: Cell<Option<DiskSpace>>,
     /// When a look last found that the disk had no room.
-    crowded_at: Cell<Option<Monotonic>>,
+    filling_up_at: Cell<Option<Monotonic>>,
     /// The index of the first directory on the same file system.
     disk: Cell<usize>,
     /// The size of what is set aside, as of the last sweep.
@@ -113,7 +113,7 @@ impl Directory {
             is_nearly_full,
             free_bytes,
             space: Cell::default(),
-            crowded_at: Cell::default(),
+            filling_up_at: Cell::default(),
             disk: Cell::default(),
             aside_bytes,
             exempt_bytes,

@@ -69,7 +69,7 @@ impl Directory {
         let space = DiskSpace { total_bytes: space.total_bytes, free_bytes: space.free_bytes };
         self.space.set(Some(limit.map_or(space, |limit| limit.usable(space))));
         if self.share() > DISK_SHARE_LOW {
-            self.crowded_at.set(Some(now));
+            self.filling_up_at.set(Some(now));
         }
     }
 
@@ -80,8 +80,8 @@ impl Directory {
 
     /// Whether the disk has lacked room lately. Without the delay, the deletions that relieve it would stop freeing
     /// space as soon as it is just below the limit.
-    pub(super) fn is_crowded(&self, now: Monotonic) -> bool {
-        self.crowded_at.get().is_some_and(|at| now.since(at) < SETTLING_TIME)
+    pub(super) fn is_filling_up(&self, now: Monotonic) -> bool {
+        self.filling_up_at.get().is_some_and(|at| now.since(at) < SETTLING_TIME)
     }
 }
 

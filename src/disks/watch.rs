@@ -100,14 +100,14 @@ impl Directories {
     async fn tell_regularly(self: Rc<Self>, mesh: Mesh, shard: ShardId) {
         let state = |dir: &Directory| {
             let (failure, refuses) = (dir.failure.get().cloned(), dir.usage.get() == Usage::Refusing);
-            let (needs_space, is_crowded) = (dir.needs_space(), dir.is_crowded(self.world.rt.now()));
-            Some(DirectoryState { id: dir.id()?, failure, refuses, needs_space, is_crowded })
+            let (needs_space, is_filling_up) = (dir.needs_space(), dir.is_filling_up(self.world.rt.now()));
+            Some(DirectoryState { id: dir.id()?, failure, refuses, needs_space, is_filling_up })
         };
         let mut told = (false, false, false);
         loop {
             let states: Vec<DirectoryState> = self.all.iter().filter_map(state).collect();
-            let DirectoryState { refuses, needs_space, is_crowded, .. } = states[0];
-            let has_changed = std::mem::replace(&mut told, (refuses, needs_space, is_crowded)) != told;
+            let DirectoryState { refuses, needs_space, is_filling_up, .. } = states[0];
+            let has_changed = std::mem::replace(&mut told, (refuses, needs_space, is_filling_up)) != told;
             if self.all.len() > 1 || has_changed {
                 let Ok(failed) = mesh.call(Core::Shard(shard), CheckDirectories(states)).await else { return };
                 failed.iter().for_each(|(id, reason)| self.fail(*id, reason));

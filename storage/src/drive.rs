@@ -34,6 +34,7 @@ use std::time::Duration;
 use model::{Monotonic, ShardId};
 
 use admission::Admission;
+pub use admission::CLAIM_PATIENCE;
 use allowance::Allowance;
 use budget::Producers;
 use crowding::Crowding;
@@ -230,9 +231,14 @@ impl DriveHandle {
     /// shard calls this regularly, which also ends a measurement that a stalled shard holds up.
     pub fn count_delayed_claims(&self) -> usize {
         let Some(access) = &self.0 else { return 0 };
-        access.drive.update(Some((access.clock)()), |_| ());
+        self.admit_overdue();
         access.delay_checks.update(|count| count + 1);
         access.delayed_claims.replace(access.delayed_claims.get() + access.new_claims.take())
+    }
+
+    /// Admits the claims for which only time had to pass. A shard with a waiting flood calls this after [`CLAIM_PATIENCE`].
+    pub fn admit_overdue(&self) {
+        self.0.iter().for_each(|access| access.drive.update(Some((access.clock)()), |_| ()));
     }
 
     /// The pause that gives a class no more than its share, after a step that has taken this long.

@@ -1,7 +1,8 @@
 //! Admits the waiting claims of all shards while the budget has room. Pure: callers pass the time in.
 //!
 //! *Invariants*: a claim is admitted while the bytes in flight are below the budget, even if it then exceeds the budget.
-//! So no claim is too large. A measurement holds the other claims back for a limited time.
+//! So no claim is too large. A measurement holds the other claims back for a limited time, and so does background work
+//! a flood.
 //! *Not here*: the size of the budget (`budget`), the order (`queue`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,8 +16,9 @@ use super::budget::{Budget, Operation, Producers, Queue};
 use super::queue::{ClaimId, FairQueue, Waiting};
 use super::work::PIECE_BYTES;
 
-/// A measurement is given up after this long, because a shard that stalls keeps its claims.
-const MEASUREMENT_TIME_MAX: Duration = Duration::from_millis(500);
+/// Neither a measurement nor a flood waits longer than this for claims that do not end. A shard that stalls keeps its
+/// claims, and so does a read that hangs.
+pub const CLAIM_PATIENCE: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 pub(super) struct Admission {
@@ -35,6 +37,8 @@ pub(super) struct Admission {
 
 struct Admitted {
     shard: ShardId,
+    work: Work,
+    since: Monotonic,
     queue: Queue,
     bytes: usize,
     in_flight_bytes: usize,
@@ -61,17 +65,20 @@ impl Admission {
     pub(super) fn admit(&mut self, now: Monotonic, producers: Producers) -> Vec<Waker> {
         let mut wakers = Vec::new();
         loop {
-            let is_long = producers == Producers::Absent || self.queue.has(Work::Flood);
+            let is_long = producers == Producers::Absent || self.queue.first_of(Work::Flood).is_some();
             let queue = if is_long { Queue::Long } else { Queue::Short };
             let Some((id, bytes)) = self.next(now, queue) else { break };
             let Waiting { shard, waker, bytes: wanted, .. } = self.queue.take_turn(id, bytes);
             self.is_flood_held |= id.work == Work::Flood && bytes < wanted;
             self.alone = (self.admitted.is_empty() && bytes == least_bytes(id.work, wanted)).then_some(id.number);
             self.in_flight_bytes += bytes;
-            self.admitted.insert(id.number, Admitted { shard, queue, bytes, in_flight_bytes: self.in_flight_bytes });
+            self.admitted.insert(
+                id.number,
+                Admitted { shard, work: id.work, since: now, queue, bytes, in_flight_bytes: self.in_flight_bytes },
+            );
             wakers.extend(waker);
         }
-        self.is_flood_held |= self.queue.has(Work::Flood);
+        self.is_flood_held |= self.queue.first_of(Work::Flood).is_some();
         wakers
     }
 
@@ -84,9 +91,16 @@ impl Admission {
         if let Some(late) = self.measurement.take_if(|measurement| now >= measurement.deadline) {
             self.budget.postpone_measurement(late.id.work, now);
         }
+        let is_stuck = |claim: &Admitted| claim.work != Work::Flood && now.since(claim.since) >= CLAIM_PATIENCE;
+        if let Some(flood) = self.queue.first_of(Work::Flood)
+            && !self.admitted.is_empty()
+            && self.admitted.values().all(is_stuck)
+        {
+            return Some((flood.id, flood.bytes.min(self.budget.bytes(queue).max(PIECE_BYTES))));
+        }
         let &Waiting { id, bytes, .. } = self.queue.next()?;
         if self.measurement.is_none() && self.budget.is_measurement_due(id.work, now) {
-            self.measurement = Some(Measurement { id, deadline: now.after(MEASUREMENT_TIME_MAX) });
+            self.measurement = Some(Measurement { id, deadline: now.after(CLAIM_PATIENCE) });
         }
         if let Some(Measurement { id, .. }) = self.measurement {
             let claim = self.queue.get_mut(id).filter(|_| self.admitted.is_empty())?;

@@ -53,8 +53,8 @@ impl FairQueue {
         class?.waiting.values().next()
     }
 
-    pub(super) fn has(&self, work: Work) -> bool {
-        !self.classes[work as usize].waiting.is_empty()
+    pub(super) fn first_of(&self, work: Work) -> Option<&Waiting> {
+        self.classes[work as usize].waiting.values().next()
     }
 
     /// Ends the wait of a claim that gets this many bytes.

@@ -68,7 +68,7 @@ pub struct LogDir {
     /// Whether the disk is so full that deleted topics are purged early.
     pub(super) needs_space: Cell<bool>,
     /// Whether the disk is too full to keep deleted segments for reuse.
-    pub(super) is_crowded: Cell<bool>,
+    pub(super) is_filling_up: Cell<bool>,
     pub(super) barrier: Barrier,
     pub(super) reuse: Rc<Reuse>,
     pub(crate) cycles: FlushCycles,
@@ -128,7 +128,7 @@ impl LogDir {
             failed: Flag::default(),
             at_limit: Cell::new(false),
             needs_space: Cell::new(false),
-            is_crowded: Cell::new(false),
+            is_filling_up: Cell::new(false),
             barrier: cycles_barrier,
             reuse: Reuse::new(&disk, path, keep_ms, bytes_min, cx.rt.random_u64()),
             cycles: FlushCycles::new(cx.rt.clone(), drive.clone()),

@@ -67,7 +67,7 @@ impl LogDirs {
             let Some(dir) = self.get(state.id) else { continue };
             dir.at_limit.set(state.refuses);
             dir.needs_space.set(state.needs_space);
-            dir.is_crowded.set(state.is_crowded);
+            dir.is_filling_up.set(state.is_filling_up);
             state.failure.iter().for_each(|failure| dir.fail(failure));
         }
         self.all.iter().filter_map(|dir| Some((dir.id(), dir.failure()?.to_owned()))).collect()

@@ -47,7 +47,7 @@ pub struct DirectoryState {
     /// Whether its disk is so full that deleted topics are purged early.
     pub needs_space: bool,
     /// Whether its disk is too full to keep deleted segments for reuse.
-    pub is_crowded: bool,
+    pub is_filling_up: bool,
 }
 
 /// See [`super::ShardRequest::OldestSegments`].

@@ -11,7 +11,7 @@ use std::task::Waker;
 use std::time::Duration;
 
 use model::{Monotonic, ShardId};
-use storage::drive::{Claim, Drive, DriveHandle, Work};
+use storage::drive::{CLAIM_PATIENCE, Claim, Drive, DriveHandle, Work};
 
 use super::rig::{Rig, id};
 use crate::log_dir::Step;
@@ -70,6 +70,18 @@ fn producers_do_not_wait_for_the_budget_and_a_write_back_that_does_is_no_stall()
     assert!(is_owed() && !rig.shard.dirs.any_stalls_for(MS));
     rig.produce(0, 10);
     rig.produce(0, 500_000);
+}
+
+#[test]
+fn a_flood_passes_background_work_that_hangs() {
+    let rig = Rig::new(8);
+    (0..8).for_each(|partition| rig.produce(partition, 10));
+    let _hangs = rig.shard.dirs.all()[0].drive.claim(Work::Backlog, 1 << 40);
+    let begun_ns = rig.now_ns();
+    let replies = Vec::from_iter((0..8).map(|partition| rig.begin_produce(partition, 900_000)));
+    assert!(replies.into_iter().all(|reply| rig.run(reply).unwrap()[0].is_ok()));
+    let time = Duration::from_nanos(rig.now_ns() - begun_ns);
+    assert!((CLAIM_PATIENCE..2 * CLAIM_PATIENCE).contains(&time), "{time:?}");
 }
 
 #[test]

@@ -7,7 +7,8 @@
 
 use std::rc::Rc;
 
-use storage::drive::{OPERATION_BYTES, PIECE_BYTES, Work};
+use futures_lite::future::or;
+use storage::drive::{CLAIM_PATIENCE, OPERATION_BYTES, PIECE_BYTES, Work};
 use storage::log::FlushPlan;
 
 use super::FlushCycle;
@@ -25,7 +26,7 @@ impl Logs {
                 dir.turns_waiting[lane as usize].notified().await;
             }
             let claim = dir.drive.claim(work, self.next_group_bytes(&dir, lane).max(needed_bytes));
-            let admitted_bytes = claim.admitted_bytes().await;
+            let admitted_bytes = or(claim.admitted_bytes(), self.remind_drive(&dir)).await;
             needed_bytes = self.next_group_bytes(&dir, lane);
             let (group, plans) = self.plan_group(&dir, lane, admitted_bytes);
             if plans.is_empty() {
@@ -45,6 +46,14 @@ impl Logs {
             }
             // A stopping shard waits for the last group.
             dir.cycles.wake();
+        }
+    }
+
+    /// Never returns.
+    async fn remind_drive<T>(&self, dir: &LogDir) -> T {
+        loop {
+            self.cx.rt.sleep(CLAIM_PATIENCE).await;
+            dir.drive.admit_overdue();
         }
     }
 
