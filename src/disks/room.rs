@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn disks_with_room_are_equal_and_the_others_rank_by_their_share() {
         let room = room(&[(0, 4), (1, 50), (2, 85)]);
-        assert!(matches!(ranks(&room, 25), [0, 0, 1..]));
+        assert!(matches!(ranks(&room, 25), [0, 0, (1..)]));
         assert!(ranks(&room, 80).is_sorted_by(|one, other| one < other));
         assert_eq!(ranks(&room, 0), [0, 0, 1]);
     }
@@ -170,6 +170,6 @@ mod tests {
     fn a_copy_takes_room_from_all_directories_of_its_disk() {
         let mut room = room(&[(0, 10), (0, 10), (2, 10)]);
         room.reserve(Uuid::from_u128(0), 40);
-        assert!(matches!(ranks(&room, 40), [1.., 1.., 0]));
+        assert!(matches!(ranks(&room, 40), [(1..), (1..), 0]));
     }
 }

@@ -61,7 +61,7 @@ impl Shard {
         if is_acked {
             *in_flight_bytes = 0;
         }
-        reports.extend(window.take_obeyed(*in_flight_bytes).map(Report::Obeyed));
+        reports.extend(window.take_obeyed(InFlight::new(*in_flight_bytes, false)).map(Report::Obeyed));
         let bytes =
             window.room(InFlight::new(*in_flight_bytes, false)).min(load_bytes.saturating_sub(*in_flight_bytes));
         if bytes > 0 {
