@@ -27,7 +27,8 @@ impl Directory {
 
 impl Directories {
     pub(super) fn needs_relief(&self) -> bool {
-        self.all.iter().any(Directory::is_overfull) && self.setup.config.balancer_settings().is_on(&self.node.image())
+        let (balancer, image) = (self.setup.config.balancer_settings(), self.node.image());
+        self.all.iter().any(Directory::is_overfull) && balancer.is_on(&image) && !balancer.is_paused(&image)
     }
 
     /// The largest replica that may leave a full disk and fits on another, and the directory for it.

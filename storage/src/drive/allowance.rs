@@ -15,6 +15,9 @@ const INITIAL_BYTES: usize = 1 << 20;
 /// Quiet logs need this much, whatever the drive does.
 const BYTES_MIN: usize = 2 * OPERATION_BYTES;
 const GROWTH_MAX: usize = 4;
+/// The fastest time follows a drive that has become slower up to this. Without a limit, shards could take each other's
+/// queue for the drive's own time, and raise it in turn.
+const BASE_MAX: Duration = Duration::from_millis(200);
 
 pub(super) struct Allowance {
     bytes: usize,
@@ -34,7 +37,9 @@ impl Allowance {
 
     /// These bytes have become durable in `time`. Returns whether that was too long.
     pub(super) fn on_durable(&mut self, bytes: usize, time: Duration) -> bool {
-        self.fastest = self.fastest.min(time);
+        // If even the least allowance is too much, the time is not due to this shard's bytes.
+        let base = if self.bytes == BYTES_MIN { time.saturating_sub(LONG_QUEUE).min(BASE_MAX) } else { Duration::ZERO };
+        self.fastest = self.fastest.min(time).max(base);
         let allowed = self.fastest + 2 * LONG_QUEUE;
         let right_bytes = (bytes as f64 * allowed.div_duration_f64(time)) as usize;
         self.bytes = match time > allowed {
@@ -42,5 +47,28 @@ impl Allowance {
             false => right_bytes.clamp(self.bytes, self.bytes.saturating_mul(GROWTH_MAX)),
         };
         time > allowed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The allowance after full cycles on a drive with this latency, which takes 100 MB/s.
+    fn settled(allowance: &mut Allowance, latency_ms: u64) -> usize {
+        for _ in 0..50 {
+            let bytes = allowance.bytes();
+            allowance.on_durable(bytes, Duration::from_millis(latency_ms) + Duration::from_nanos(10 * bytes as u64));
+        }
+        allowance.bytes()
+    }
+
+    #[test]
+    fn the_allowance_follows_a_drive_whose_latency_rises_and_falls() {
+        let allowance = &mut Allowance::default();
+        for latency_ms in [1, 150, 1] {
+            let bytes = settled(allowance, latency_ms);
+            assert!((2_000_000..12_000_000).contains(&bytes), "{bytes} bytes at {latency_ms} ms");
+        }
     }
 }

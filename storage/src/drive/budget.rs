@@ -122,7 +122,7 @@ impl Budget {
     /// Whether the next operation of this class should run alone.
     pub(super) fn is_measurement_due(&self, work: Work, now: Monotonic) -> bool {
         let times = &self.times_by_work[work as usize];
-        work == Work::Probe || times.operations_left == 0 && now >= times.due
+        (work == Work::Probe || times.operations_left == 0) && now >= times.due
     }
 
     /// How long the latest operation of this class has waited in the drive's queue.

@@ -70,8 +70,9 @@ struct Connection {
     /// decoded requests.
     concurrent_request_memory: Budget,
     responses: Responses,
-    /// Whether its last produce request was answered within [`inflow::PROMPT`].
-    was_prompt: Cell<bool>,
+    credit: inflow::Credit,
+    /// How many of its unanswered requests are not produce requests.
+    other_requests: Cell<usize>,
     end: Notify,
     /// The client has closed its side, so it will not read the responses in flight.
     client_left: Cell<bool>,
@@ -180,7 +181,8 @@ impl Connection {
             request_bytes: Budget::new(limits::REQUEST_BYTES_PER_CONNECTION_MAX.min(memory.produces / 2)),
             concurrent_request_memory: Budget::new(memory.decoded / 8),
             responses: Responses::default(),
-            was_prompt: Cell::new(false),
+            credit: inflow::Credit::default(),
+            other_requests: Cell::new(0),
             end: Notify::default(),
             client_left: Cell::new(false),
             is_close_counted: Cell::new(false),

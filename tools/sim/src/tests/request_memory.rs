@@ -79,7 +79,8 @@ fn requests_outlast_their_timeout_while_a_slow_disk_makes_progress() {
     let _wires = Vec::from_iter((0..200).map(|_| send(&mut cluster, LEADER, 0)));
     cluster.pass(34 * SECOND);
     assert!(held_bytes(&cluster) >= 10 * VALUE_BYTES, "{}", held_bytes(&cluster));
-    assert_eq!(cluster.produce(1, 0, b"more", LEADER), Ok(201));
+    cluster.produce(1, 0, b"more", LEADER).expect("the disk makes progress");
+    cluster.until("no request is lost", |it| it.offsets(1, 0).is_some_and(|[.., end_offset]| end_offset == 202));
 }
 
 /// The batches of requests that have timed out count against no budget, so no more must be added to them.

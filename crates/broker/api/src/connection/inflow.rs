@@ -5,11 +5,12 @@
 //! in the brokers, whatever the limit is: this drive, a follower's, or the network. That is long enough to join them into
 //! large writes, and too short for a request to time out, or for a follower to fall out of sync.
 //!
-//! *Invariants*: connections take turns, one request each. A connection with little in flight neither waits nor counts.
+//! *Invariants*: connections take turns, one request each. A connection neither waits nor counts while it has little in
+//! flight, or no more than its prompt answers have earned.
 //! *Not here*: the memory of requests (`body`), the turns of the logs on a drive (`shard::log_dir`).
 //! *Why* old requests stop counting: they wait for a partition that is stuck, and must not hold up the others.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,9 +25,9 @@ const PERIODS_COUNTED: usize = 4;
 /// The window of a shard that has had no load. It doubles with each round trip.
 const WINDOW_BYTES_MIN: usize = 512 << 10;
 /// A connection whose last produce was answered within this time has no part in a flood.
-pub(super) const PROMPT: Duration = Duration::from_millis(250);
-/// Such a connection may send any request while the earlier ones have at most this much.
-const PROMPT_BYTES_MAX: usize = 256 << 10;
+const PROMPT: Duration = Duration::from_millis(250);
+/// Such a connection may send any request while the earlier ones have this much, or twice what it has had in flight.
+const CREDIT_BYTES_MIN: usize = 256 << 10;
 
 pub(super) struct Inflow {
     shared: Rc<Shared>,
@@ -56,9 +57,20 @@ pub(super) struct Counted {
     bytes: usize,
 }
 
-/// Whether a request of `bytes` need not wait, although `earlier_bytes` of its connection are unanswered.
-pub(super) fn passes(bytes: usize, earlier_bytes: usize, was_prompt: bool) -> bool {
-    earlier_bytes + bytes <= limits::SMALL_AMOUNT_BYTES_MAX || was_prompt && earlier_bytes <= PROMPT_BYTES_MAX
+/// What one connection may have in flight without taking turns. A late answer ends it, and a new connection has none.
+#[derive(Default)]
+pub(super) struct Credit(Cell<usize>);
+
+impl Credit {
+    /// Whether a request of `bytes` need not wait, although `earlier_bytes` of its connection are unanswered.
+    pub(super) fn covers(&self, bytes: usize, earlier_bytes: usize) -> bool {
+        earlier_bytes + bytes <= limits::SMALL_AMOUNT_BYTES_MAX || earlier_bytes < self.0.get()
+    }
+
+    /// A produce was answered `time` after its admission, while the connection had `in_flight_bytes`.
+    pub(super) fn on_answered(&self, time: Duration, in_flight_bytes: usize) {
+        self.0.update(|bytes| if time <= PROMPT { bytes.max(2 * in_flight_bytes).max(CREDIT_BYTES_MIN) } else { 0 });
+    }
 }
 
 impl Inflow {
@@ -159,7 +171,13 @@ mod tests {
 
     #[test]
     fn only_small_or_promptly_answered_connections_pass() {
-        assert!(passes(200, 40_000, false) && passes(1 << 20, 200_000, true));
-        assert!(!passes(100_000, 0, false) && !passes(200, 1 << 20, true));
+        let credit = Credit::default();
+        assert!(credit.covers(200, 40_000) && !credit.covers(100_000, 0));
+        credit.on_answered(PROMPT, 200);
+        assert!(credit.covers(1 << 20, 200_000) && !credit.covers(200, 1 << 20));
+        credit.on_answered(PROMPT, 1 << 20);
+        assert!(credit.covers(1 << 20, 1 << 20), "a sound topic is not held to the pace of another's flood");
+        credit.on_answered(2 * PROMPT, 1 << 20);
+        assert!(!credit.covers(100_000, 0));
     }
 }

@@ -14,7 +14,7 @@ use net::frame::{FrameError, FrameReader};
 use crate::Close;
 use crate::broker::Broker;
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{CloseCause, Connection, Connections, check_request_size, inflow, moves, quota};
+use crate::connection::{CloseCause, Connection, Connections, check_request_size, moves, quota};
 use crate::records::fetch::streak;
 use crate::session::client_id;
 
@@ -105,16 +105,18 @@ async fn read_one(
     let mut admitted = None;
     let of_shard = if is_produce {
         let earlier_bytes = connection.request_bytes.used() - connection_permit.bytes();
-        admitted = Some(if inflow::passes(bytes, earlier_bytes, connection.was_prompt.get()) {
+        admitted = Some(if connection.credit.covers(bytes, earlier_bytes) {
             (session.last_progress(), None)
         } else {
             let counted = connections.inflow.admit(&broker.rt, bytes).await;
-            (broker.rt.now(), Some(counted))
+            // Its response may have to wait for a long fetch, which must not hold up other connections.
+            (broker.rt.now(), Some(counted).filter(|_| connection.other_requests.get() == 0))
         });
         let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
         connection_permit.resize(permit.bytes());
         Some(permit)
     } else {
+        connection.other_requests.update(|count| count + 1);
         if arrived.is_none() {
             // The request may wait for long, and must not keep a whole read buffer meanwhile.
             frame = Bytes::copy_from_slice(&frame);

@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use crate::broker::Broker;
 use crate::connection::patience::{Delay, Patience};
 use crate::connection::responses::{InFlight, RequestPermits};
-use crate::connection::{CloseCause, Connection, ahead, inflow};
+use crate::connection::{CloseCause, Connection, ahead};
 use crate::wire::response::CloseAfter;
 use crate::{EncodedResponse, Pending};
 
@@ -150,8 +150,11 @@ impl<'a> Writer<'a> {
         connection.responses.on_written(out.held.len());
         connection.on_progress(&broker.rt);
         if let Some((admitted, _)) = out.held.iter().find_map(|held| held.admitted.as_ref()) {
-            connection.was_prompt.set(connection.session.last_progress().since(*admitted) <= inflow::PROMPT);
+            let time = connection.session.last_progress().since(*admitted);
+            connection.credit.on_answered(time, connection.request_bytes.used());
         }
+        let others = out.held.iter().filter(|held| held.admitted.is_none()).count();
+        connection.other_requests.update(|count| count - others);
         out.clear();
         Ok(())
     }

@@ -19,13 +19,15 @@ impl Logs {
     /// Runs for as long as the shard lives.
     pub(super) async fn run_turns(self: Rc<Self>, dir: Rc<LogDir>, lane: Lane) {
         let work = if lane == Lane::Flood { Work::Flood } else { Work::CatchUp };
-        // Logs grow while their claim waits, so a claim asks for what the previous one would have needed in the end.
+        // Logs grow while their claim waits, so a flood asks for what its previous claim would have needed in the end.
         let mut needed_bytes = 0;
         loop {
             while dir.planner.borrow_mut().turns(lane).is_empty() {
                 dir.turns_waiting[lane as usize].notified().await;
             }
-            let claim = dir.drive.claim(work, self.next_group_bytes(&dir, lane).max(needed_bytes));
+            let is_crowded = lane == Lane::Flood && dir.drive.room(self.cx.rt.now()).is_crowded;
+            let expected_bytes = if is_crowded { needed_bytes } else { 0 };
+            let claim = dir.drive.claim(work, self.next_group_bytes(&dir, lane).max(expected_bytes));
             let admitted_bytes = or(claim.admitted_bytes(), self.remind_drive(&dir)).await;
             needed_bytes = self.next_group_bytes(&dir, lane);
             let (group, plans) = self.plan_group(&dir, lane, admitted_bytes);
