@@ -327,17 +327,20 @@ fn new_records_do_not_queue_behind_those_of_a_follower_that_catches_up() {
     let metrics = cluster.metrics(late).expect("it runs");
     let copied = || metrics.shard(0).replicated_in.get() / RECORD_BYTES as u64;
     cluster.until("the copy begins", |_| copied() > 0);
-    let mut overtaken_by = Vec::new();
-    // The leader has the last 20 records in memory.
-    while copied() < 70 {
-        let before = copied();
+    let wait_ns = |cluster: &mut Cluster| {
+        let sent_ns = cluster.now_ns();
         cluster.produce_batch(leader, 1, 1);
-        overtaken_by.push(copied() - before);
-    }
+        cluster.now_ns() - sent_ns
+    };
+    // The leader has the last 20 records in memory.
+    let mut during_ns = Vec::from_iter(std::iter::from_fn(|| (copied() < 70).then(|| wait_ns(&mut cluster))));
     assert!(cluster.isr(1).contains(&late), "the new records have waited for it");
-    overtaken_by.sort_unstable();
-    assert!(overtaken_by.len() > 20 && overtaken_by[overtaken_by.len() / 2] <= 1, "{overtaken_by:?}");
     cluster.until_equal(0);
+    let mut after_ns = Vec::from_iter(during_ns.iter().map(|_| wait_ns(&mut cluster)));
+    during_ns.sort_unstable();
+    after_ns.sort_unstable();
+    let median = during_ns.len() / 2;
+    assert!(median >= 10 && 4 * during_ns[median] <= 5 * after_ns[median], "{during_ns:?} and {after_ns:?}");
 }
 
 /// A leader agrees to a session, and answers "not yet" to the request of a later leader epoch. Both answers come late.
