@@ -143,6 +143,12 @@ impl Disk {
             Disk::Sim(sim) => Ok(File::Sim(Rc::new(sim.open(absolute(path), mode).await?))),
         }
     }
+    /// Creates a file that is gone with its last handle. It has the name `path` only for a moment.
+    pub async fn create_nameless(&self, path: &Path) -> Result<File, DiskError> {
+        self.remove_if_there(path).await?;
+        let file = self.open(path, OpenMode::CreateNew).await?;
+        self.remove_if_there(path).await.map(|()| file)
+    }
     /// Creates a directory and its missing parents, durably.
     #[boxed(?Send)]
     pub async fn create_dir_all(&self, path: &Path) -> Result<(), DiskError> {

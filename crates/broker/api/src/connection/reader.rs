@@ -110,7 +110,7 @@ async fn read_one(
         } else {
             let counted = connections.inflow.admit(&broker.rt, bytes).await;
             // Its response may have to wait for a long fetch, which must not hold up other connections.
-            (broker.rt.now(), Some(counted).filter(|_| connection.other_requests.get() == 0))
+            (broker.rt.now(), (connection.other_requests.get() == 0).then_some(counted))
         });
         let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
         connection_permit.resize(permit.bytes());

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 
 use model::Monotonic;
-use storage::disk::{DiskError, DiskErrorReason, IoBuffer, OpenMode};
+use storage::disk::{DiskError, IoBuffer};
 use storage::drive::Work;
 
 use super::LogDir;
@@ -26,14 +26,7 @@ impl LogDir {
     }
 
     async fn probe(&self, bytes: usize) -> Result<(), DiskError> {
-        let path = self.path().join("probe");
-        let file = match self.disk.open(&path, OpenMode::Write).await {
-            Err(error) if error.reason == DiskErrorReason::NotFound => {
-                self.disk.open(&path, OpenMode::CreateNew).await?
-            }
-            left_by_a_crash => left_by_a_crash?,
-        };
-        self.disk.remove(&path).await?;
+        let file = self.disk.create_nameless(&self.path().join("probe")).await?;
         file.allocate(0..bytes as u64).await?;
         let write = async {
             file.write_at(IoBuffer::zeroed(bytes).into(), 0).await?;
