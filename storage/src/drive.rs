@@ -8,8 +8,9 @@
 //! ```
 //!
 //! *Which core*: all shards share a [`Drive`], each through its own [`DriveHandle`].
-//! *Invariants*: a flush cycle waits neither for the budget nor for the lock. The holder of an admitted [`Claim`] waits
-//! for no other claim, and for no client: a future with a claim is polled until it ends or is dropped.
+//! *Invariants*: a flush cycle never waits for the budget. It waits for the lock only to report that it was too slow.
+//! The holder of an admitted [`Claim`] waits for no other claim, and for no client: a future with a claim is polled until
+//! it ends or is dropped.
 //! *Not here*: sharing a shard's processor (the shard).
 //! *Why* a lock: claimed work takes it a few times for each operation, which costs less than a message would.
 
@@ -133,8 +134,8 @@ impl Drive {
         state.now = now;
         let result = change(&mut state);
         let producers = state.producers();
-        let admitted = state.admission.admit(now, producers);
-        if state.admission.take_flood_held() {
+        let (admitted, is_flood_held) = state.admission.admit(now, producers);
+        if is_flood_held {
             self.on_crowded(&mut state);
         }
         drop(state);

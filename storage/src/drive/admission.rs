@@ -1,8 +1,8 @@
 //! Admits the waiting claims of all shards while the budget has room. Pure: callers pass the time in.
 //!
 //! *Invariants*: a claim is admitted while the bytes in flight are below the budget, even if it then exceeds the budget.
-//! So no claim is too large. A measurement holds the other claims back for a limited time, and so does background work
-//! a flood.
+//! So no claim is too large. A measurement holds the other claims back for a limited time. Background work holds a flood
+//! back for a limited time.
 //! *Not here*: the size of the budget (`budget`), the order (`queue`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,8 +31,6 @@ pub(super) struct Admission {
     measurement: Option<Measurement>,
     last_number: u64,
     stopped_shards: BTreeSet<usize>,
-    /// Whether a flood has had to wait, or has got less than it asked for, since [`Admission::take_flood_held`].
-    is_flood_held: bool,
 }
 
 struct Admitted {
@@ -61,15 +59,16 @@ impl Admission {
         id
     }
 
-    /// Returns the wakers of the claims that are admitted now.
-    pub(super) fn admit(&mut self, now: Monotonic, producers: Producers) -> Vec<Waker> {
+    /// Returns the wakers of the claims that are admitted now, and whether a flood must wait or got less than it asked for.
+    pub(super) fn admit(&mut self, now: Monotonic, producers: Producers) -> (Vec<Waker>, bool) {
         let mut wakers = Vec::new();
+        let mut is_flood_cut = false;
         loop {
             let is_long = producers == Producers::Absent || self.queue.first_of(Work::Flood).is_some();
             let queue = if is_long { Queue::Long } else { Queue::Short };
             let Some((id, bytes)) = self.next(now, queue) else { break };
             let Waiting { shard, waker, bytes: wanted, .. } = self.queue.take_turn(id, bytes);
-            self.is_flood_held |= id.work == Work::Flood && bytes < wanted;
+            is_flood_cut |= id.work == Work::Flood && bytes < wanted;
             self.alone = (self.admitted.is_empty() && bytes == least_bytes(id.work, wanted)).then_some(id.number);
             self.in_flight_bytes += bytes;
             self.admitted.insert(
@@ -78,12 +77,7 @@ impl Admission {
             );
             wakers.extend(waker);
         }
-        self.is_flood_held |= self.queue.first_of(Work::Flood).is_some();
-        wakers
-    }
-
-    pub(super) fn take_flood_held(&mut self) -> bool {
-        std::mem::take(&mut self.is_flood_held)
+        (wakers, is_flood_cut || self.queue.first_of(Work::Flood).is_some())
     }
 
     /// The claim that may begin now, and the bytes that it gets.

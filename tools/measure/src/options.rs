@@ -27,7 +27,8 @@ pub(crate) struct Options {
     /// Prints the results without storing them, and allows uncommitted changes.
     #[arg(long)]
     no_store: bool,
-    /// Size in GiB of each file system that the run makes. Limited drives share it. An image on the disk stays in target/peers for the next run.
+    /// Size in GiB of each file system that the run makes. Limited drives share it. An image on the disk stays in
+    /// target/peers for the next run.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=1024))]
     pub gib: u64,
     #[command(flatten)]

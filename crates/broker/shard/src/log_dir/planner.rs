@@ -232,11 +232,10 @@ impl Planner {
     /// Plans a cycle: one route for each log. `dirty` is in the order in which the logs began to wait.
     pub(crate) fn cycle(&mut self, now: Monotonic, dirty: &[Dirty], room: Room, has_entry: bool) -> Vec<Route> {
         self.flooding.advance(now);
-        let is_behind = self.is_behind(room);
-        if !is_behind {
+        if !self.is_behind(room) {
             self.flood.forgive();
         }
-        let routes = self.routes(dirty, room, has_entry, is_behind);
+        let routes = self.routes(dirty, room, has_entry);
         for (log, route) in dirty.iter().zip(&routes) {
             match route {
                 Route::Turn(lane) => self.turns(*lane).push(log.id),
@@ -247,7 +246,8 @@ impl Planner {
         routes
     }
 
-    fn routes(&self, dirty: &[Dirty], room: Room, has_entry: bool, is_behind: bool) -> Vec<Route> {
+    fn routes(&self, dirty: &[Dirty], room: Room, has_entry: bool) -> Vec<Route> {
+        let is_behind = self.is_behind(room);
         let is_small = self.small_among(dirty, room);
         let route = |log: &Dirty, left: &mut Left| match log {
             _ if has_entry && is_small(log) => left.take_share(log),

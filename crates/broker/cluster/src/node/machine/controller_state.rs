@@ -186,9 +186,10 @@ impl Machine {
         let _ = self.propose_all(&elections);
     }
 
-    /// When this node was last deaf. As the controller, it is deaf while it hears no majority of the voters, which answer
-    /// each tick, and while its process is frozen. Before its term it was deaf if it heard nobody for longer than a
-    /// session and an election take.
+    /// When this node was last deaf, which means that the silence of other brokers proved nothing. Voters answer each
+    /// tick, so the controller is deaf while it hears no majority of them. It is also deaf while its process is frozen.
+    /// Before it became the controller, the node was deaf if it received no message for a session timeout, or for
+    /// `ELECTION_TIME_MAX` if that is longer.
     fn deaf_until(&self, now: Monotonic) -> Option<Monotonic> {
         let ControllerState { began, worked, members, .. } = &self.controller_state;
         let heard_at = |raft_id: &u64| members.get(raft_id).map_or(*began, |heard| heard.at);

@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: a stream keeps no turn that it cannot use at once, and one that is stuck holds the others up for at most
 //! [`PATIENCE`]. A stream that copies nothing has no timer and makes no system call here.
-//! *Why* it polls: the kernel wakes nobody when bytes are acknowledged.
+//! *Why* the stream polls its socket: Linux sends no event when TCP receives an ACK.
 
 use std::collections::VecDeque;
 use std::future::pending;

@@ -1,8 +1,9 @@
 //! Writes the logs that take turns on the drive, in groups beside the flush cycles: floods, and the copies of followers
 //! that catch up.
 //!
-//! *Invariants*: a group's writes are planned only once the drive's budget has admitted it, and take no more than it has
-//! granted, plus a half, a piece or a batch. The wait for the budget does not count as a stall of the disk.
+//! *Invariants*: a group's writes are planned only once the drive's budget has admitted it. Only the last write may
+//! exceed the grant: it takes at most half the grant, one piece or one batch, whichever is largest. The wait for the
+//! budget does not count as a stall of the disk.
 //! *Not here*: which logs wait, and in which order (`log_dir::planner`).
 
 use std::rc::Rc;

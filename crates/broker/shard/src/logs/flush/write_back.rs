@@ -29,8 +29,8 @@ impl DueWriteBacks {
 
 impl Logs {
     /// Chooses the next logs to write back, and queues them for the drive's budget. Returns `None` if no log is due, or
-    /// a group is in flight. `grown` names the logs that have added to the journal in this flush cycle. The caller holds at most
-    /// one group at a time.
+    /// a group is in flight. `grown` names the logs that have added to the journal in this flush cycle. The caller
+    /// holds at most one group at a time.
     pub(super) fn due_write_backs(
         &self,
         dir: &LogDir,
