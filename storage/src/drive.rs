@@ -300,8 +300,7 @@ impl DriveHandle {
 
     /// The size of a write with which this shard must probe the drive, as [`Work::Probe`]. Only one shard is told.
     pub fn take_due_probe_bytes(&self) -> Option<usize> {
-        let access = self.0.as_ref()?;
-        access.drive.lock().crowding.take_due_probe_bytes(access.allowance.borrow().latency())
+        self.0.as_ref()?.drive.lock().crowding.take_due_probe_bytes()
     }
 
     /// Gives up all claims of this shard, which has stopped. Its tasks may never run again to drop their claims, and

@@ -35,11 +35,6 @@ impl Allowance {
         self.bytes
     }
 
-    /// The time of a write that meets no queue.
-    pub(super) fn latency(&self) -> Duration {
-        self.fastest.min(BASE_MAX)
-    }
-
     /// These bytes have become durable in `time`. Returns whether that was too long.
     pub(super) fn on_durable(&mut self, bytes: usize, time: Duration) -> bool {
         // If even the least allowance is too much, the time is not due to this shard's bytes.

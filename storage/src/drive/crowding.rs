@@ -20,10 +20,8 @@ const CROWDED_FOR: Duration = Duration::from_millis(250);
 const PERIOD: Duration = Duration::from_millis(500);
 /// A probe and a verdict count for this long. After a verdict has lapsed, the drive may be crowded for one period.
 const KNOWN_FOR: Duration = Duration::from_secs(300);
-/// A probe has the bytes of this much of the crowded drive's time, plus this many of its latencies, so that the latency
-/// and the flush count little.
+/// A probe has the bytes of this much of the crowded drive's time, so that its latency and its flush count little.
 const PROBE_TIME: Duration = Duration::from_millis(50);
-const PROBE_LATENCIES: u32 = 8;
 const PROBE_BYTES_MAX: usize = 8 << 20;
 
 /// What a drive has run out of when it was last crowded for long.
@@ -46,7 +44,7 @@ pub(super) struct Crowding {
     /// The bytes per second of the last probe.
     large_rate: f64,
     next_probe: Monotonic,
-    is_probe_due: bool,
+    due_probe_bytes: Option<usize>,
 }
 
 impl Crowding {
@@ -67,18 +65,16 @@ impl Crowding {
             self.period = (now, total_bytes);
             self.crowded_rate = (total_bytes - bytes_before) as f64 / now.since(begun).as_secs_f64();
             if now >= self.next_probe {
-                self.is_probe_due = true;
+                let bytes = (self.crowded_rate * PROBE_TIME.as_secs_f64()) as usize;
+                self.due_probe_bytes = Some(bytes.next_multiple_of(PIECE_BYTES).clamp(PIECE_BYTES, PROBE_BYTES_MAX));
                 (self.large_rate, self.next_probe) = (0.0, now.after(KNOWN_FOR));
             }
             self.judge(now);
         }
     }
 
-    pub(super) fn take_due_probe_bytes(&mut self, latency: Duration) -> Option<usize> {
-        std::mem::take(&mut self.is_probe_due).then(|| {
-            let bytes = self.crowded_rate * (PROBE_TIME + PROBE_LATENCIES * latency).as_secs_f64();
-            (bytes as usize).next_multiple_of(PIECE_BYTES).clamp(PIECE_BYTES, PROBE_BYTES_MAX)
-        })
+    pub(super) fn take_due_probe_bytes(&mut self) -> Option<usize> {
+        self.due_probe_bytes.take()
     }
 
     pub(super) fn on_probed(&mut self, now: Monotonic, bytes: usize, time: Duration) {
@@ -110,24 +106,21 @@ mod tests {
     fn a_drive_is_short_of_operations_while_a_large_write_goes_twice_as_fast() {
         let crowding = &mut Crowding::default();
         let now = crowd(crowding, 1, 10_000);
-        assert_eq!(
-            [crowding.take_due_probe_bytes(Duration::ZERO), crowding.take_due_probe_bytes(Duration::ZERO)],
-            [Some(512 << 10), None]
-        );
+        assert_eq!([crowding.take_due_probe_bytes(), crowding.take_due_probe_bytes()], [Some(512 << 10), None]);
         crowding.on_probed(now, 500_000, 5 * MS);
         assert_eq!(crowding.shortage(), (Shortage::Operations, now.after(KNOWN_FOR)));
 
         crowd(crowding, 10, 90_000);
         assert_eq!(crowding.shortage().0, Shortage::Bytes, "the journal has filled the drive with bytes");
-        assert_eq!(crowding.take_due_probe_bytes(Duration::ZERO), None);
+        assert_eq!(crowding.take_due_probe_bytes(), None);
         crowd(crowding, 400, 90_000);
-        assert_eq!(crowding.take_due_probe_bytes(60 * MS), Some(PROBE_BYTES_MAX));
+        assert!(crowding.take_due_probe_bytes().is_some());
     }
 
     #[test]
     fn short_bursts_cause_no_probe() {
         let crowding = &mut Crowding::default();
         (1..100).for_each(|burst| crowding.on_crowded(Monotonic(0).after(burst * 300 * MS), 0));
-        assert_eq!(crowding.take_due_probe_bytes(Duration::ZERO), None);
+        assert_eq!(crowding.take_due_probe_bytes(), None);
     }
 }

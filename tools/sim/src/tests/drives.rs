@@ -1,4 +1,6 @@
-//! Tests of what the brokers ask of their drives: a follower's copying, a flood, and the bytes that are written for a record.
+//! Tests of what the brokers ask of their drives: a follower's copying, a flood, and the bytes written for a record.
+
+use std::path::Path;
 
 use records::batch::{BatchBuilder, NewRecord};
 
@@ -79,6 +81,11 @@ fn a_flood_fills_the_drives_and_makes_only_its_own_clients_wait() {
     let mut cluster = Cluster::ready(1, &[2, 2, 2]);
     cluster.create_topic(PARTITIONS, &[1, 2, 3], &[]);
     (0..PARTITIONS).for_each(|partition| _ = cluster.produce(1, partition, b"first", ALL).expect("all are up"));
+    // A shard fills its journal with zeros once, when small writes first meet. That is no part of a flood.
+    let small = Vec::from_iter((0..PARTITIONS).map(|partition| cluster.begin_produce(1, partition, &[b"small"], ALL)));
+    assert!(small.into_iter().all(|answer| cluster.finish(answer).is_ok()));
+    let journal_files = |it: &Cluster, broker| it.disk(broker).durable_files(Path::new("/data/journal")).len();
+    cluster.until("each shard has two journal files", |it| (1..=3).all(|broker| journal_files(it, broker) == 4));
     (1..=3).for_each(|broker| cluster.disk(broker).set_queue_ns_per_kib(SECOND * 1024 / BYTES_PER_SECOND));
     let epochs =
         |it: &Cluster| Vec::from_iter((0..PARTITIONS).map(|partition| it.partition(partition).partition_epoch));

@@ -70,7 +70,6 @@ pub(super) const HEAVY_UNIT_TESTS: &[&str] = &[
     "shard::tests::drive::flood::",
     "shard::tests::drive::range::",
     "sim::run::tests::the_same_seed_gives_the_same_run",
-    "sim::tests::drives::a_flood_fills_the_drives_and_makes_only_its_own_clients_wait",
     "sim::tests::bootstrap::",
     "sim::tests::drives::",
     "sim::tests::queues::",
