@@ -312,6 +312,11 @@ impl Isr {
         }
         let view = View::of(offsets, &self.log_ends, self.lag_limits, self.deaf_at, self.ticked, now);
         self.others.iter_mut().for_each(|replica| replica.look(&view));
+        if !self.is_enough() {
+            // Without its slow members, the partition would serve neither consumers nor acks=-1.
+            let view = View { is_progress_enough: true, ..view };
+            self.others.iter_mut().filter(|replica| replica.is_member).for_each(|replica| replica.look(&view));
+        }
         self.forget_lapsed_sample(now);
         let Some(sample) = self.sample else { return };
         self.others.iter_mut().for_each(|replica| replica.pace.look(&sample, replica.flushed_end, now));

@@ -96,6 +96,8 @@ pub(super) struct View<'a> {
     pub(super) limits: LagLimits,
     /// When the leader last knew no controller. Its own network, or the whole one, may have been away until then.
     pub(super) deaf_at: Option<Monotonic>,
+    /// Whether a member is late only if it has flushed nothing for the time limit.
+    pub(super) is_progress_enough: bool,
 }
 
 impl<'a> View<'a> {
@@ -108,7 +110,8 @@ impl<'a> View<'a> {
         now: Monotonic,
     ) -> View<'a> {
         let (high_watermark, flushed_end) = (offsets.high_watermark().0, offsets.flushed_end().0);
-        View { now, ticked, high_watermark, flushed_end, log_end: offsets.log_end().0, log_ends, limits, deaf_at }
+        let (log_end, is_progress_enough) = (offsets.log_end().0, false);
+        View { now, ticked, high_watermark, flushed_end, log_end, log_ends, limits, deaf_at, is_progress_enough }
     }
 }
 
@@ -299,7 +302,9 @@ impl Replica {
     /// other replica must have one and make progress.
     pub(super) fn why_not_caught_up(&self, view: &View<'_>) -> Option<Lag> {
         let behind = self.flushed_end.map(|end| view.log_end - end);
-        let late = self.caught_up_at.map(|at| if self.is_member { view.ticked } else { view.now }.since(at));
+        let moved_at = self.moved.filter(|_| self.is_member && view.is_progress_enough).map(|(_, at)| at);
+        let late =
+            self.caught_up_at.max(moved_at).map(|at| if self.is_member { view.ticked } else { view.now }.since(at));
         if self.is_member && self.flushed_end.is_some_and(|end| end < view.high_watermark) {
             Some(Lag::Lost)
         } else if late.is_none_or(|late| late > view.limits.time) {
