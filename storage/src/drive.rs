@@ -26,6 +26,7 @@ mod work;
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::poll_fn;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,6 +35,7 @@ use std::time::Duration;
 
 use model::{Monotonic, ShardId};
 
+use crate::disk::BLOCK_BYTES;
 use admission::Admission;
 pub use admission::CLAIM_PATIENCE;
 use allowance::Allowance;
@@ -298,9 +300,31 @@ impl DriveHandle {
         }
     }
 
-    /// The size of a write with which this shard must probe the drive, as [`Work::Probe`]. Only one shard is told.
+    /// The size with which this shard must [`probe`](DriveHandle::probe) the drive. Only one shard is told.
     pub fn take_due_probe_bytes(&self) -> Option<usize> {
         self.0.as_ref()?.drive.lock().crowding.take_due_probe_bytes()
+    }
+
+    /// Measures the drive's bandwidth. `write` must make a range of a new file durable, which ends before twice `bytes`.
+    pub async fn probe<E>(&self, bytes: usize, write: impl AsyncFn(Range<usize>) -> Result<(), E>) -> Result<(), E> {
+        let Some(HandleState { drive, clock, .. }) = self.0.as_deref() else { return Ok(()) };
+        let timed = async |position: usize, bytes: usize| {
+            let begun = clock();
+            write(position..position + bytes).await.map(|()| clock().since(begun))
+        };
+        // The large write comes first, because a drive may save up its rate during the others. If the only small write
+        // were disturbed, a narrow drive would pass for a wide one.
+        let extra_time = async {
+            let large = timed(0, bytes).await?;
+            let small = timed(bytes, BLOCK_BYTES).await?.min(timed(bytes + BLOCK_BYTES, BLOCK_BYTES).await?);
+            Ok(large.saturating_sub(small))
+        };
+        let extra_time = self.claim(Work::Probe, bytes).run(extra_time).await?;
+        drive.update(Some(clock()), |state| {
+            state.crowding.on_probed(state.now, bytes, extra_time);
+            drive.publish(&state.crowding);
+        });
+        Ok(())
     }
 
     /// Gives up all claims of this shard, which has stopped. Its tasks may never run again to drop their claims, and
@@ -370,11 +394,6 @@ impl Drop for Claim {
                 match id.work {
                     // A flood reports what it has really written.
                     Work::Flood => state.producers_until = ended.after(PRODUCERS_RECENT),
-                    Work::Probe => {
-                        state.background_bytes += bytes;
-                        state.crowding.on_probed(ended, bytes, ended.since(begun));
-                        access.drive.publish(&state.crowding);
-                    }
                     _ => state.background_bytes += bytes,
                 }
             }

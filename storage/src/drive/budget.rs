@@ -8,7 +8,7 @@
 //! | the operation was admitted | it may take longer than the unloaded time by |
 //! |---|---|
 //! | beside flush cycles that keep up | two idle cycles, from 0.25 to 2 ms, or by what its class may add |
-//! | while a flood waited, or on a drive without producers | three unloaded times, from 25 to 75 ms |
+//! | while a flood waited, or on a drive without producers | three unloaded times, from 25 to 75 ms, but at least one |
 //!
 //! *Why* two budgets, one for each row: a flood needs the whole rate of the drive, and background work must not keep the
 //! flood's queue alive after it.
@@ -146,7 +146,8 @@ impl Budget {
         let Some(unloaded) = times.unloaded.filter(|_| work != Work::Probe) else { return };
         let queue_time = match (queue, producers) {
             (Queue::Long, _) => {
-                (LONG_QUEUE_OPERATIONS * unloaded).clamp(LONG_QUEUE, LONG_QUEUE_OPERATIONS * LONG_QUEUE)
+                // A flush may wait for one whole commit of the file system, however little is in flight.
+                (LONG_QUEUE_OPERATIONS * unloaded).clamp(LONG_QUEUE, LONG_QUEUE_OPERATIONS * LONG_QUEUE).max(unloaded)
             }
             (Queue::Short, Producers::Present(idle)) => idle.saturating_mul(2).clamp(SHORT_QUEUE_MIN, SHORT_QUEUE_MAX),
             (Queue::Short, Producers::Absent | Producers::SpacedOut(_)) => SHORT_QUEUE_MAX,
@@ -156,5 +157,25 @@ impl Budget {
         let budget = &mut self.bytes_by_queue[queue as usize];
         let goal = if time <= allowed { right_bytes.max(*budget) } else { right_bytes.min(*budget) };
         *budget += (goal - *budget) * (bytes as f64 / *budget).min(1.0) / 2.0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_keeps_its_budget_on_a_distant_drive_whose_flushes_wait_for_each_other() {
+        const COMMIT: Duration = Duration::from_millis(180);
+        let mut budget = Budget::default();
+        let mut end = |time, was_alone| {
+            let (work, queue, bytes) = (Work::Flood, Queue::Long, budget.bytes(Queue::Long));
+            let operation = Operation { work, queue, bytes, in_flight_bytes: bytes, time, was_alone };
+            budget.on_ended(Monotonic(0), &operation, Producers::Absent);
+            budget.bytes(queue)
+        };
+        let settled_bytes = [(); 4].map(|()| end(COMMIT, true))[3];
+        assert!((0..20).all(|_| end(2 * COMMIT, false) >= settled_bytes));
+        assert!(end(3 * COMMIT, false) < settled_bytes, "that is a queue");
     }
 }

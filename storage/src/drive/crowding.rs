@@ -1,12 +1,13 @@
 //! Tells whether a drive is *crowded*, and what it is then short of: bytes or operations. Pure: callers pass the time in.
 //!
 //! A drive is crowded while floods wait for it, or flush cycles take too long. Its rate then is all that it can do with
-//! the writes that it gets. If one large write, the *probe*, goes at least twice as fast, the drive is short of
-//! operations: writing small batches twice, through the journal, then costs it less than writing each to its own file.
+//! the writes that it gets. A *probe* finds its bandwidth, from the time by which one large write takes longer than a
+//! small one. If that is at least twice the rate, the drive is short of operations: writing small batches twice, through
+//! the journal, then costs it less than writing each to its own file.
 //!
 //! *Why* a probe: a drive that limits bytes and one that limits operations look alike under one steady load. Trying the
 //! journal instead would show its cost only seconds later, with the write-backs.
-//! *Why* a disturbed probe does little harm: it can only be too slow, and each byte is then written once.
+//! *Why* two sizes: the drive's latency and its flush cancel out, so a distant drive does not pass for a narrow one.
 
 use std::time::Duration;
 
@@ -18,9 +19,11 @@ use super::work::PIECE_BYTES;
 const CROWDED_FOR: Duration = Duration::from_millis(250);
 /// The rate of a crowded drive is measured over this time.
 const PERIOD: Duration = Duration::from_millis(500);
-/// A probe and a verdict count for this long. After a verdict has lapsed, the drive may be crowded for one period.
+/// A drive's bandwidth may fall, as when a cloud's volume has used up its credit. The probes take 1 % of a crowded drive.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// A verdict counts for this long. After it has lapsed, the drive may be crowded for one period.
 const KNOWN_FOR: Duration = Duration::from_secs(300);
-/// A probe has the bytes of this much of the crowded drive's time, so that its latency and its flush count little.
+/// A probe has the bytes of this much of the crowded drive's time, so that the jitter of its writes counts little.
 const PROBE_TIME: Duration = Duration::from_millis(50);
 const PROBE_BYTES_MAX: usize = 8 << 20;
 
@@ -41,8 +44,8 @@ pub(super) struct Crowding {
     period: (Monotonic, usize),
     /// The bytes per second of the last whole period.
     crowded_rate: f64,
-    /// The bytes per second of the last probe.
-    large_rate: f64,
+    /// The bytes per second that the last probe has found.
+    bandwidth: f64,
     next_probe: Monotonic,
     due_probe_bytes: Option<usize>,
 }
@@ -67,7 +70,7 @@ impl Crowding {
             if now >= self.next_probe {
                 let bytes = (self.crowded_rate * PROBE_TIME.as_secs_f64()) as usize;
                 self.due_probe_bytes = Some(bytes.next_multiple_of(PIECE_BYTES).clamp(PIECE_BYTES, PROBE_BYTES_MAX));
-                (self.large_rate, self.next_probe) = (0.0, now.after(KNOWN_FOR));
+                self.next_probe = now.after(PROBE_INTERVAL);
             }
             self.judge(now);
         }
@@ -77,13 +80,14 @@ impl Crowding {
         self.due_probe_bytes.take()
     }
 
-    pub(super) fn on_probed(&mut self, now: Monotonic, bytes: usize, time: Duration) {
-        self.large_rate = bytes as f64 / time.as_secs_f64();
+    /// A write of `bytes` has taken `extra_time` longer than a small one.
+    pub(super) fn on_probed(&mut self, now: Monotonic, bytes: usize, extra_time: Duration) {
+        self.bandwidth = bytes as f64 / extra_time.as_secs_f64();
         self.judge(now);
     }
 
     fn judge(&mut self, now: Monotonic) {
-        let is_short_of_operations = self.large_rate > 2.0 * self.crowded_rate;
+        let is_short_of_operations = self.bandwidth > 2.0 * self.crowded_rate;
         self.shortage =
             (if is_short_of_operations { Shortage::Operations } else { Shortage::Bytes }, now.after(KNOWN_FOR));
     }
@@ -110,11 +114,21 @@ mod tests {
         crowding.on_probed(now, 500_000, 5 * MS);
         assert_eq!(crowding.shortage(), (Shortage::Operations, now.after(KNOWN_FOR)));
 
-        crowd(crowding, 10, 90_000);
+        crowd(crowding, 3, 90_000);
         assert_eq!(crowding.shortage().0, Shortage::Bytes, "the journal has filled the drive with bytes");
         assert_eq!(crowding.take_due_probe_bytes(), None);
-        crowd(crowding, 400, 90_000);
-        assert!(crowding.take_due_probe_bytes().is_some());
+    }
+
+    #[test]
+    fn a_drive_that_has_become_narrow_is_probed_again_and_keeps_its_verdict_until_then() {
+        let crowding = &mut Crowding::default();
+        let now = crowd(crowding, 1, 10_000);
+        let bytes = crowding.take_due_probe_bytes().unwrap();
+        crowding.on_probed(now, bytes, Duration::ZERO);
+        let now = crowd(crowding, 7, 10_000);
+        assert_eq!((crowding.take_due_probe_bytes(), crowding.shortage().0), (Some(bytes), Shortage::Operations));
+        crowding.on_probed(now, bytes, PROBE_TIME);
+        assert_eq!(crowding.shortage().0, Shortage::Bytes);
     }
 
     #[test]

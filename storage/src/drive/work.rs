@@ -7,7 +7,7 @@ use std::time::Duration;
 pub enum Work {
     /// Writing the new records for which the flush cycles have no room.
     Flood,
-    /// One large write that shows how many bytes a crowded drive could take.
+    /// The writes that show how many bytes a crowded drive could take.
     Probe,
     /// Writing journalled batches to their logs' own files, which lets the journal reuse its space.
     WriteBack,

@@ -3,11 +3,11 @@
 //! *Invariants*: the probe's file loses its name before it gets any bytes.
 //! *Not here*: what a probe is for (`storage::drive`).
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use model::Monotonic;
 use storage::disk::{DiskError, IoBuffer};
-use storage::drive::Work;
 
 use super::LogDir;
 
@@ -27,11 +27,11 @@ impl LogDir {
 
     async fn probe(&self, bytes: usize) -> Result<(), DiskError> {
         let file = self.disk.create_nameless(&self.path().join("probe")).await?;
-        file.allocate(0..bytes as u64).await?;
-        let write = async {
-            file.write_at(IoBuffer::zeroed(bytes).into(), 0).await?;
+        file.allocate(0..2 * bytes as u64).await?;
+        let write = async |range: Range<usize>| {
+            file.write_at(IoBuffer::zeroed(range.len()).into(), range.start as u64).await?;
             file.flush().await.inspect_err(|error| self.on_flush_failed(error))
         };
-        self.drive.claim(Work::Probe, bytes).run(write).await
+        self.drive.probe(bytes, write).await
     }
 }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use storage::drive::Work;
+use storage::drive::{Shortage, Work};
 
 use super::loaded_shard::{LoadedShard, QUIET};
 use super::machine::{Machine, Measured, Model, PAGE_BYTES};
@@ -117,6 +117,20 @@ fn javas_batches_return_to_the_journal_where_operations_are_short() {
     let load = Load { model: drive(500.0, 125e6, 0), shards: 2, partitions: 200, share: 0.15, ..USUAL };
     let measured = load.measure();
     assert!(measured.wait(0.99) < 40 * MS, "{:?}", measured.wait(0.99));
+}
+
+#[test]
+fn a_probe_tells_bytes_from_operations_whatever_the_latency() {
+    for latency_us in [100, 60_000] {
+        for (operations, bytes, shortage) in
+            [(f64::INFINITY, 16e6, Shortage::Bytes), (100.0, 1e9, Shortage::Operations)]
+        {
+            let (model, share) = (drive(operations, bytes, latency_us), 32e6 / bytes);
+            let machine = Load { model, shards: 2, partitions: 400, share, ..USUAL }.start();
+            machine.measure(2 * SECOND, SECOND);
+            assert_eq!(machine.shortage(), Some(shortage), "{model:?}");
+        }
+    }
 }
 
 #[test]

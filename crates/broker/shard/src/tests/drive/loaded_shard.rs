@@ -2,6 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -249,7 +251,11 @@ impl LoadedShard {
             }
             self.scheduler.on_durable(self.drive.rt.now(), self.drive.rt.now().since(begun), bytes);
             if let Some(bytes) = self.scheduler.take_due_probe_bytes() {
-                self.scheduler.claim(Work::Probe, bytes).run(self.drive.transfer(bytes)).await;
+                let write = async |range: Range<usize>| {
+                    self.drive.transfer(range.len()).await;
+                    Ok::<(), Infallible>(())
+                };
+                let Ok(()) = self.scheduler.probe(bytes, write).await;
             }
         }
     }

@@ -9,7 +9,7 @@ use model::{Monotonic, ShardId};
 use runtime::Rt;
 use runtime::local::Notify;
 use storage::disk::BLOCK_BYTES;
-use storage::drive::{Drive, DriveHandle, Work};
+use storage::drive::{Drive, DriveHandle, Shortage, Work};
 
 use crate::log_dir::FlushCycles;
 use crate::tests::rig::Rig;
@@ -105,6 +105,10 @@ impl Machine {
 
     pub(super) fn become_like(&self, model: Model) {
         self.drive.model.set(model);
+    }
+
+    pub(super) fn shortage(&self) -> Option<Shortage> {
+        self.drive.scheduler.room(self.drive.rt.now()).shortage
     }
 
     /// Adds shards that get small records at a fixed rate.
