@@ -18,8 +18,8 @@
 //! by which its writes exceed 32 KiB. For a reused segment, a third of 32 KiB applies instead. Unless the drive is short of
 //! operations, two rules spare its bytes:
 //!
-//! * Where commits are cheap (`commits`), no write is small whose last batch has 12 KiB or more. That leaves out writes
-//!   that join smaller batches: they show that the shard is busy, and the journal takes less of its processor.
+//! * Where commits are cheap (`commits`), no write is small whose last batch has 12 KiB or more. The journal takes less of
+//!   the processor, so a shard with many writes (`write_rate`) follows this rule only if the drive is short of bytes.
 //! * While the drive is crowded, no write of 12 KiB or more is small, nor any write of a log that floods (`flooding`).
 //!
 //! The rate of `chronik_flush_journalled_logs_total`, divided by that of `chronik_flush_turn_logs_sum`, is
@@ -33,6 +33,7 @@ mod quiet;
 mod tests;
 mod turns;
 mod write_backs;
+mod write_rate;
 
 use config::JournalBounds;
 use model::{Monotonic, PartitionId};
@@ -45,6 +46,7 @@ use flooding::FloodingLogs;
 pub(super) use quiet::PostponementAllowance;
 use turns::Turns;
 use write_backs::{SHORT_DUE_BYTES, WriteBacks};
+use write_rate::WriteRate;
 
 /// The most logs that write to their own files in one cycle, or in one group of a flood. Each takes a descriptor and a
 /// thread of the kernel.
@@ -58,6 +60,7 @@ pub(crate) struct Planner {
     write_once_bytes: Option<usize>,
     files_max: usize,
     pub(crate) commits: CommitTimes,
+    write_rate: WriteRate,
     flood: Turns,
     flooding: FloodingLogs,
     copies: Turns,
@@ -131,12 +134,13 @@ impl Left {
 
 impl Planner {
     pub(crate) fn new(bounds: JournalBounds, write_once_bytes: Option<usize>) -> Planner {
-        let (commits, flood, flooding, copies, deferred, write_backs) = Default::default();
+        let (commits, write_rate, flood, flooding, copies, deferred, write_backs) = Default::default();
         Planner {
             bounds,
             write_once_bytes,
             files_max: FILES_MAX,
             commits,
+            write_rate,
             flood,
             flooding,
             copies,
@@ -197,13 +201,18 @@ impl Planner {
         self.is_behind(room) || dirty.iter().map(|log| log.bytes).sum::<usize>() > room.cycle_bytes
     }
 
+    /// Whether a large batch costs less in its own file than if it is written twice.
+    fn is_a_file_cheaper(&self, room: Room) -> bool {
+        let spares_bytes = room.shortage.map_or(!self.write_rate.is_high(), |shortage| shortage == Shortage::Bytes);
+        spares_bytes && self.commits.are_cheap()
+    }
+
     /// Whether a log's write counts as small. All do, unless writing them twice costs more than their files and a commit.
     fn small_among(&self, dirty: &[Dirty], room: Room) -> impl Fn(&Dirty) -> bool {
         let JournalBounds { file_cost_bytes, commit_cost_bytes, write_once_bytes, .. } = self.bounds;
-        let spares_bytes = room.shortage != Some(Shortage::Operations);
         let is_crowded = self.is_crowded(dirty, room);
-        let takes_only_quiet = spares_bytes && is_crowded;
-        let goes_by_batch = spares_bytes && self.write_once_bytes.is_none() && self.commits.are_cheap();
+        let takes_only_quiet = is_crowded && room.shortage != Some(Shortage::Operations);
+        let goes_by_batch = self.write_once_bytes.is_none() && self.is_a_file_cheaper(room);
         let large_batch_bytes = if goes_by_batch { write_once_bytes } else { usize::MAX };
         let large_bytes = self.write_once_bytes.unwrap_or(usize::MAX).min(ENTRY_ROOM_BYTES - SHARE_HEADER_BYTES + 1);
         let is_large =
@@ -236,6 +245,7 @@ impl Planner {
             self.flood.forgive();
         }
         let routes = self.routes(dirty, room, has_entry);
+        self.write_rate.on_cycle(now, dirty.len());
         for (log, route) in dirty.iter().zip(&routes) {
             match route {
                 Route::Turn(lane) => self.turns(*lane).push(log.id),

@@ -63,6 +63,25 @@ fn cheap_commits_lower_the_size_of_small_writes_and_the_operator_has_the_last_wo
 }
 
 #[test]
+fn a_shard_with_many_writes_keeps_the_journal_unless_its_drive_is_short_of_bytes() {
+    let (mut planner, mut now) = (planner(), NOW);
+    planner.commits.writes.on_ended(NOW, Duration::from_micros(50));
+    planner.commits.flushes.on_ended(NOW, Duration::from_micros(50));
+    let mut route_after_a_second = |writes: u32, shortage| {
+        let cycles = (0..writes).map(|_| {
+            now = now.after(Duration::from_secs(1) / writes);
+            planner.cycle(now, &[dirty(0, 16)], Room { shortage, ..FREE }, true)[0]
+        });
+        cycles.reduce(|_, later| later).unwrap()
+    };
+    assert_eq!(route_after_a_second(1_900, None), Route::File);
+    assert_eq!(route_after_a_second(8_000, None), Route::Journal);
+    assert_eq!(route_after_a_second(8_000, Some(Shortage::Bytes)), Route::File);
+    assert_eq!(route_after_a_second(100, None), Route::File);
+    assert_eq!(route_after_a_second(100, Some(Shortage::Operations)), Route::Journal);
+}
+
+#[test]
 fn small_batches_that_a_busy_shard_joins_keep_the_journal_unless_the_operator_favours_endurance() {
     let route = |write_once_bytes| {
         let mut planner = Planner::new(JournalBounds::default(), write_once_bytes);
