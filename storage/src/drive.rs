@@ -183,10 +183,14 @@ struct HandleState {
 
 impl HandleState {
     /// The producers' part of the time for which the scrubber's latest read was queued. The rest is due to the other
-    /// shards' scrubbers, which have each read about one piece since this shard's previous step.
+    /// shards' scrubbers, which have each read about one piece since this shard's previous step. On a crowded drive, the
+    /// read has waited for its admission instead, and the time counts as endless.
     fn scrub_time_behind_producers(&self) -> Duration {
         let total = self.drive.cycle_bytes.load(Relaxed);
         let written = (total - self.scrubbed_at_cycle_bytes.replace(total)) as f64;
+        if (self.clock)().0 < self.drive.crowded_until_ns.load(Relaxed) {
+            return Duration::MAX;
+        }
         let read = (self.drive.shards as usize * PIECE_BYTES) as f64;
         self.drive.lock().admission.budget().queued(Work::Scrub).mul_f64(written / (written + read))
     }

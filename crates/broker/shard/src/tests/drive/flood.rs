@@ -162,3 +162,11 @@ fn a_flood_leaves_a_quarter_to_readers_and_half_to_a_replica() {
         }
     }
 }
+
+#[test]
+fn the_scrubber_goes_on_beside_a_flood_with_little_of_the_drive() {
+    let machine = Load { model: NARROW, shards: 1, ..USUAL }.start();
+    machine.add_scrubber();
+    let reads_per_second = machine.measure(2 * SECOND, 10 * SECOND).rate(Work::Scrub) / PAGE_BYTES as f64;
+    assert!((0.5..1.3).contains(&reads_per_second), "{reads_per_second}");
+}
