@@ -198,8 +198,8 @@ kinds! {
          docs/operate/storage.md#a-full-disk.";
     DiskSlow = "disk-slow", Warning, ADVISES,
         "A disk takes over 100 ms for a flush.",
-        "Producers with acks=-1 wait for it. Throttle moves, and look for other programs on that disk, or for a \
-         failing device.";
+        "Producers with acks=-1 wait for it, and may be offering more than it can write. Otherwise throttle moves, and \
+         look for other programs on that disk, or for a failing device.";
 
     StoreUnreadable = "store-unreadable", Warning, FAILS,
         "A download has failed in the last two minutes, and none has succeeded since.",
