@@ -3,7 +3,8 @@
 //!
 //! The unanswered requests may have as many bytes as were answered in the last second. So records wait for about a second
 //! in the brokers, whatever the limit is: this drive, a follower's, or the network. That is long enough to join them into
-//! large writes, and too short for a request to time out, or for a follower to fall out of sync.
+//! large writes, and too short for a request to time out, or for a follower to fall out of sync. On a path that takes that
+//! long without any queue, such a window could never grow. So it covers at least one and a half of those times.
 //!
 //! *Invariants*: connections take turns, one request each. A connection neither waits nor counts while it has little in
 //! flight, or no more than its prompt answers have earned.
@@ -44,32 +45,59 @@ struct Shared {
 #[derive(Default)]
 struct Window {
     period: u64,
+    /// The time of the latest request that had little ahead of it, or of a faster one since.
+    unloaded: Duration,
     /// The bytes of the unanswered requests, by the age of their period.
     unanswered_bytes: [usize; 1 + PERIODS_COUNTED],
     /// The bytes that were answered in this period, and in the previous one.
     answered_bytes: [usize; 2],
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    admitted: Monotonic,
+    bytes: usize,
+    had_little_ahead: bool,
+}
+
 /// A request that counts in the window until this is dropped.
 pub(super) struct Counted {
+    rt: Rt,
     shared: Rc<Shared>,
-    period: u64,
-    bytes: usize,
+    request: Request,
+}
+
+/// A produce request that its connection has handed over.
+pub(super) struct Admitted {
+    pub(super) at: Monotonic,
+    pub(super) bytes: usize,
+    pub(super) _counted: Option<Counted>,
 }
 
 /// What one connection may have in flight without taking turns. A late answer ends it, and a new connection has none.
 #[derive(Default)]
-pub(super) struct Credit(Cell<usize>);
+pub(super) struct Credit {
+    earned_bytes: Cell<usize>,
+    /// The size of its produce requests on the wire. Their memory would count each tiny request as a page.
+    unanswered_bytes: Cell<usize>,
+}
 
 impl Credit {
-    /// Whether a request of `bytes` need not wait, although `earlier_bytes` of its connection are unanswered.
-    pub(super) fn covers(&self, bytes: usize, earlier_bytes: usize) -> bool {
-        earlier_bytes + bytes <= limits::SMALL_AMOUNT_BYTES_MAX || earlier_bytes < self.0.get()
+    /// Whether a further request of `bytes` need not wait.
+    pub(super) fn covers(&self, bytes: usize) -> bool {
+        let earlier_bytes = self.unanswered_bytes.get();
+        earlier_bytes + bytes <= limits::SMALL_AMOUNT_BYTES_MAX || earlier_bytes < self.earned_bytes.get()
     }
 
-    /// A produce was answered `time` after its admission, while the connection had `in_flight_bytes`.
-    pub(super) fn on_answered(&self, time: Duration, in_flight_bytes: usize) {
-        self.0.update(|bytes| if time <= PROMPT { bytes.max(2 * in_flight_bytes).max(CREDIT_BYTES_MIN) } else { 0 });
+    pub(super) fn on_admitted(&self, bytes: usize) {
+        self.unanswered_bytes.update(|sum| sum + bytes);
+    }
+
+    /// A produce of `bytes` was answered `time` after its admission.
+    pub(super) fn on_answered(&self, time: Duration, bytes: usize) {
+        let earned_bytes = self.earned_bytes.get().max(2 * self.unanswered_bytes.get()).max(CREDIT_BYTES_MIN);
+        self.earned_bytes.set(if time <= PROMPT { earned_bytes } else { 0 });
+        self.unanswered_bytes.update(|sum| sum - bytes);
     }
 }
 
@@ -83,43 +111,59 @@ impl Inflow {
         let _turn = self.turn.acquire(1).await;
         loop {
             let admitted = self.shared.window.borrow_mut().try_admit(rt.now(), bytes);
-            if let Some(period) = admitted {
-                return Counted { shared: self.shared.clone(), period, bytes };
+            if let Some(request) = admitted {
+                return Counted { rt: rt.clone(), shared: self.shared.clone(), request };
             }
             or(self.shared.answered.notified(), rt.sleep(PERIOD)).await;
         }
     }
 }
 
+fn period_of(time: Monotonic) -> u64 {
+    time.since(Monotonic(0)).div_duration_f64(PERIOD) as u64
+}
+
 impl Window {
-    /// Returns the request's period. A request may exceed the window, so none is too large.
-    fn try_admit(&mut self, now: Monotonic, bytes: usize) -> Option<u64> {
-        let period = now.since(Monotonic(0)).div_duration_f64(PERIOD) as u64;
-        for _ in (self.period..period).take(self.unanswered_bytes.len()) {
+    /// A request may exceed the window, so none is too large.
+    fn try_admit(&mut self, now: Monotonic, bytes: usize) -> Option<Request> {
+        self.advance(now);
+        let ahead_bytes = self.unanswered_bytes.iter().sum::<usize>();
+        if ahead_bytes >= self.bytes() {
+            return None;
+        }
+        self.unanswered_bytes[0] += bytes;
+        Some(Request { admitted: now, bytes, had_little_ahead: ahead_bytes < WINDOW_BYTES_MIN })
+    }
+
+    fn bytes(&self) -> usize {
+        let periods = (1.5 * self.unloaded.div_duration_f64(PERIOD)).clamp(1.0, PERIODS_COUNTED as f64);
+        let [now_bytes, before_bytes] = self.answered_bytes;
+        ((now_bytes.max(before_bytes) as f64 * periods) as usize).max(WINDOW_BYTES_MIN)
+    }
+
+    fn advance(&mut self, now: Monotonic) {
+        for _ in (self.period..period_of(now)).take(self.unanswered_bytes.len()) {
             self.unanswered_bytes.rotate_right(1);
             self.unanswered_bytes[0] = 0;
             self.answered_bytes = [0, self.answered_bytes[0]];
         }
-        self.period = period;
-        let [now_bytes, before_bytes] = self.answered_bytes;
-        if self.unanswered_bytes.iter().sum::<usize>() >= now_bytes.max(before_bytes).max(WINDOW_BYTES_MIN) {
-            return None;
-        }
-        self.unanswered_bytes[0] += bytes;
-        Some(period)
+        self.period = period_of(now);
     }
 
-    fn on_answered(&mut self, period: u64, bytes: usize) {
-        if let Some(unanswered) = self.unanswered_bytes.get_mut((self.period - period) as usize) {
+    fn on_answered(&mut self, now: Monotonic, Request { admitted, bytes, had_little_ahead }: Request) {
+        self.advance(now);
+        if let Some(unanswered) = self.unanswered_bytes.get_mut((self.period - period_of(admitted)) as usize) {
             *unanswered -= bytes;
             self.answered_bytes[0] += bytes;
+            let time = now.since(admitted);
+            self.unloaded = if had_little_ahead { time } else { self.unloaded.min(time) };
         }
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        self.shared.window.borrow_mut().on_answered(self.period, self.bytes);
+        self.shared.window.borrow_mut().on_answered(self.rt.now(), self.request);
         self.shared.answered.notify();
     }
 }
@@ -137,15 +181,15 @@ mod tests {
     }
 
     /// Floods a path that answers one request in each `gap_ms`, and none sooner than `latency_ms`. Returns the longest
-    /// wait, and the share of the path's rate that the flood gets.
+    /// wait, and the share of the path's rate that the flood gets in its second minute.
     fn flood(gap_ms: u64, latency_ms: u64) -> (u64, f64) {
         const MS: u64 = 60_000;
-        let (mut window, mut in_flight) = (Window::default(), VecDeque::<(u64, u64)>::new());
+        let (mut window, mut in_flight) = (Window::default(), VecDeque::<(u64, Request)>::new());
         let (mut longest_ms, mut answered) = (0, 0);
-        for ms in (0..MS).step_by(gap_ms as usize) {
-            if let Some((sent_ms, period)) = in_flight.pop_front_if(|(sent_ms, _)| ms >= *sent_ms + latency_ms) {
-                window.on_answered(period, REQUEST_BYTES);
-                (longest_ms, answered) = (longest_ms.max(ms - sent_ms), answered + 1);
+        for ms in (0..2 * MS).step_by(gap_ms as usize) {
+            if let Some((sent_ms, request)) = in_flight.pop_front_if(|(sent_ms, _)| ms >= *sent_ms + latency_ms) {
+                window.on_answered(at(ms), request);
+                (longest_ms, answered) = (longest_ms.max(ms - sent_ms), answered + u64::from(ms >= MS));
             }
             in_flight.extend(std::iter::from_fn(|| Some((ms, window.try_admit(at(ms), REQUEST_BYTES)?))));
         }
@@ -161,23 +205,34 @@ mod tests {
     }
 
     #[test]
+    fn a_flood_gets_the_whole_rate_of_a_path_that_takes_seconds() {
+        for latency_ms in [900, 1_000, 1_500, 2_500] {
+            let (longest_ms, share) = flood(10, latency_ms);
+            assert!(longest_ms <= 2 * latency_ms && share > 0.9, "{longest_ms} ms and {share} at {latency_ms} ms");
+        }
+    }
+
+    #[test]
     fn requests_for_a_stuck_partition_hold_up_the_others_only_for_a_while() {
         let mut window = Window::default();
         let stuck = window.try_admit(at(0), 1 << 20).expect("no request is too large");
-        assert_eq!([4_999, 5_000].map(|ms| window.try_admit(at(ms), 1)), [None, Some(5)]);
-        window.on_answered(stuck, 1 << 20);
-        assert_eq!((window.unanswered_bytes[0], window.answered_bytes), (1, [0, 0]));
+        assert_eq!([4_999, 5_000].map(|ms| window.try_admit(at(ms), 1).is_some()), [false, true]);
+        window.on_answered(at(5_000), stuck);
+        assert_eq!((window.unanswered_bytes[0], window.bytes()), (1, WINDOW_BYTES_MIN));
     }
 
     #[test]
     fn only_small_or_promptly_answered_connections_pass() {
         let credit = Credit::default();
-        assert!(credit.covers(200, 40_000) && !credit.covers(100_000, 0));
+        (0..200).for_each(|_| credit.on_admitted(200));
+        assert!(credit.covers(200) && !credit.covers(100_000));
         credit.on_answered(PROMPT, 200);
-        assert!(credit.covers(1 << 20, 200_000) && !credit.covers(200, 1 << 20));
-        credit.on_answered(PROMPT, 1 << 20);
-        assert!(credit.covers(1 << 20, 1 << 20), "a sound topic is not held to the pace of another's flood");
+        assert!(credit.covers(1 << 20));
+        credit.on_admitted(1 << 20);
+        assert!(!credit.covers(200));
+        credit.on_answered(PROMPT, 200);
+        assert!(credit.covers(1 << 20), "a sound topic is not held to the pace of another's flood");
         credit.on_answered(2 * PROMPT, 1 << 20);
-        assert!(!credit.covers(100_000, 0));
+        assert!(credit.covers(200) && !credit.covers(100_000));
     }
 }

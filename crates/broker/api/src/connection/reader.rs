@@ -1,5 +1,6 @@
 //! Reads requests. For each one, it reads the frame length, reserves memory, reads the body and dispatches it.
 
+use std::future::pending;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::rc::Rc;
@@ -13,6 +14,7 @@ use net::frame::{FrameError, FrameReader};
 
 use crate::Close;
 use crate::broker::Broker;
+use crate::connection::inflow::Admitted;
 use crate::connection::responses::{InFlight, RequestPermits};
 use crate::connection::{CloseCause, Connection, Connections, check_request_size, moves, quota};
 use crate::records::fetch::streak;
@@ -104,14 +106,7 @@ async fn read_one(
     let checked = crate::check(broker, session, &frame)?;
     let mut admitted = None;
     let of_shard = if is_produce {
-        let earlier_bytes = connection.request_bytes.used() - connection_permit.bytes();
-        admitted = Some(if connection.credit.covers(bytes, earlier_bytes) {
-            (session.last_progress(), None)
-        } else {
-            let counted = connections.inflow.admit(&broker.rt, bytes).await;
-            // Its response may have to wait for a long fetch, which must not hold up other connections.
-            (broker.rt.now(), (connection.other_requests.get() == 0).then_some(counted))
-        });
+        admitted = Some(admit_produce(broker, connections, connection, bytes).await);
         let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
         connection_permit.resize(permit.bytes());
         Some(permit)
@@ -127,6 +122,25 @@ async fn read_one(
     let held = RequestPermits { _of_connection: connection_permit, of_shard, concurrent_memory: None, admitted };
     connection.responses.push(InFlight { pending, held });
     Ok(true)
+}
+
+/// Waits until the connection's credit covers a produce request, or the shard's inflow has room for it.
+async fn admit_produce(broker: &Broker, connections: &Connections, connection: &Connection, bytes: usize) -> Admitted {
+    let credit = &connection.credit;
+    let (at, counted) = if credit.covers(bytes) {
+        (connection.session.last_progress(), None)
+    } else {
+        // A quiet producer that has exceeded its credit for a moment must not queue behind every flooding one.
+        let covered = async {
+            connection.responses.all_written().await;
+            if credit.covers(bytes) { None } else { pending().await }
+        };
+        let counted = or(async { Some(connections.inflow.admit(&broker.rt, bytes).await) }, covered).await;
+        // Its response may have to wait for a long fetch, which must not hold up other connections.
+        (broker.rt.now(), counted.filter(|_| connection.other_requests.get() == 0))
+    };
+    credit.on_admitted(bytes);
+    Admitted { at, bytes, _counted: counted }
 }
 
 /// Reads the next request's length, once reading it is of use. Returns `None` if the client has left.

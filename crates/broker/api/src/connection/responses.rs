@@ -3,10 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-use model::Monotonic;
 use runtime::local::{Notify, Permit};
 
-use super::inflow::Counted;
+use super::inflow::Admitted;
 use crate::Pending;
 
 /// Clients have up to five requests in flight.
@@ -23,8 +22,8 @@ pub(super) struct RequestPermits {
     pub(super) of_shard: Option<Permit>,
     /// For a request that runs concurrently with others: its permits from the connection's budget and from the shard's.
     pub(super) concurrent_memory: Option<[Permit; 2]>,
-    /// For a produce request: when it was admitted, and its part of the shard's inflow.
-    pub(super) admitted: Option<(Monotonic, Option<Counted>)>,
+    /// Only a produce request has this.
+    pub(super) admitted: Option<Admitted>,
 }
 
 impl RequestPermits {

@@ -149,9 +149,8 @@ impl<'a> Writer<'a> {
         connection.session.held.release();
         connection.responses.on_written(out.held.len());
         connection.on_progress(&broker.rt);
-        if let Some((admitted, _)) = out.held.iter().find_map(|held| held.admitted.as_ref()) {
-            let time = connection.session.last_progress().since(*admitted);
-            connection.credit.on_answered(time, connection.request_bytes.used());
+        for admitted in out.held.iter().filter_map(|held| held.admitted.as_ref()) {
+            connection.credit.on_answered(connection.session.last_progress().since(admitted.at), admitted.bytes);
         }
         let others = out.held.iter().filter(|held| held.admitted.is_none()).count();
         connection.other_requests.update(|count| count - others);
