@@ -279,6 +279,11 @@ impl Isr {
         self.others.iter_mut().for_each(|replica| replica.on_frozen(time, now));
     }
 
+    pub(crate) fn on_streams_moved(&mut self, brokers: &[BrokerId], now: Monotonic) {
+        let moved = self.others.iter_mut().filter(|replica| brokers.contains(&replica.broker));
+        moved.for_each(|replica| replica.streams_moved_at = Some(now));
+    }
+
     /// A follower's stream has broken.
     pub(crate) fn on_closed(&mut self, broker: BrokerId, now: Monotonic) {
         self.others.iter_mut().filter(|replica| replica.broker == broker).for_each(|replica| replica.close(now));

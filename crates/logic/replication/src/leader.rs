@@ -363,6 +363,11 @@ impl Leader {
         self.isr.on_frozen(time, now);
     }
 
+    /// These followers have just acknowledged records, of whichever partitions.
+    pub fn on_streams_moved(&mut self, brokers: &[BrokerId], now: Monotonic) {
+        self.isr.on_streams_moved(brokers, now);
+    }
+
     fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
         self.isr.on_tick(now);
         self.waiters.expire(now, self.offsets.flushed_end(), self.client_start(), fx);

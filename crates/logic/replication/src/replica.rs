@@ -96,7 +96,7 @@ pub(super) struct View<'a> {
     pub(super) limits: LagLimits,
     /// When the leader last knew no controller. Its own network, or the whole one, may have been away until then.
     pub(super) deaf_at: Option<Monotonic>,
-    /// Whether a member is late only if it has flushed nothing for the time limit.
+    /// Whether a member is late only if its streams have stood still for the time limit.
     pub(super) is_progress_enough: bool,
 }
 
@@ -149,6 +149,8 @@ pub(super) struct Replica {
     caught_up_at: Option<Monotonic>,
     /// Flushed end offset at the last `look`, and when it last changed.
     moved: Option<(i64, Monotonic)>,
+    /// When its broker last acknowledged records of any partition. A busy follower may leave one unserved for long.
+    pub(super) streams_moved_at: Option<Monotonic>,
     chase: Chase,
     pub(super) pace: Pace,
 }
@@ -192,6 +194,7 @@ impl Replica {
             is_told_lost: false,
             caught_up_at: None,
             moved: None,
+            streams_moved_at: None,
             chase: Chase::None,
             pace: Pace::default(),
         }
@@ -302,7 +305,7 @@ impl Replica {
     /// other replica must have one and make progress.
     pub(super) fn why_not_caught_up(&self, view: &View<'_>) -> Option<Lag> {
         let behind = self.flushed_end.map(|end| view.log_end - end);
-        let moved_at = self.moved.filter(|_| self.is_member && view.is_progress_enough).map(|(_, at)| at);
+        let moved_at = self.streams_moved_at.filter(|_| self.is_member && view.is_progress_enough);
         let late =
             self.caught_up_at.max(moved_at).map(|at| if self.is_member { view.ticked } else { view.now }.since(at));
         if self.is_member && self.flushed_end.is_some_and(|end| end < view.high_watermark) {

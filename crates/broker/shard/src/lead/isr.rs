@@ -71,6 +71,9 @@ impl Leaders {
         let now = self.cx.rt.now();
         let frozen = Some(now.since(due)).filter(|late| *late >= limits::ISR_CHECK_INTERVAL);
         let has_controller = self.cx.image().controller().is_some();
+        let streams = self.streams.borrow();
+        let moved = Vec::from_iter(streams.iter().filter(|it| it.traffic.take_has_moved()).map(|it| it.broker));
+        drop(streams);
         self.replicas.refuse_early(now);
         self.replicas.update(|table, effects| {
             table.tick(|replica| {
@@ -79,6 +82,7 @@ impl Leaders {
                     return false;
                 }
                 frozen.into_iter().for_each(|time| leading.leader.on_frozen(time, now));
+                leading.leader.on_streams_moved(&moved, now);
                 match has_controller {
                     true => leading.leader.on_tick(now, effects),
                     false => leading.leader.on_tick_without_controller(now, controller_timeout, effects),

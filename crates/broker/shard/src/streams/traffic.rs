@@ -22,6 +22,7 @@ pub(crate) enum Flow {
 pub(crate) struct Traffic {
     is_used: Cell<bool>,
     acked_bytes: Cell<u64>,
+    has_moved: Cell<bool>,
     /// `acked_bytes` at the previous look, if records were in flight then.
     awaited_after: Cell<Option<u64>>,
     /// At this value of `acked_bytes`, all records have arrived that were in flight at some earlier look.
@@ -35,6 +36,12 @@ impl Traffic {
 
     pub(crate) fn on_acked(&self, bytes: usize) {
         self.acked_bytes.update(|sum| sum + bytes as u64);
+        self.has_moved.update(|has_moved| has_moved || bytes > 0);
+    }
+
+    /// Whether records were acknowledged since the previous call.
+    pub(crate) fn take_has_moved(&self) -> bool {
+        self.has_moved.take()
     }
 
     pub(crate) fn look(&self, in_flight_bytes: usize) -> Flow {

@@ -106,6 +106,10 @@ impl super::Stage for Stage {
                 self.live.insert(broker(input.word(0)), Some(BrokerEpoch(input.number(1))));
                 self.assign(&mut fx)
             }
+            "moved" => {
+                self.leader.as_mut().unwrap().on_streams_moved(&[broker(input.word(0))], ms(self.now));
+                String::new()
+            }
             "time" => {
                 self.now = input.number(0);
                 let leader = self.leader.as_mut().unwrap();
