@@ -4,7 +4,7 @@ use kafka_client::requests;
 use records::batch::{BatchBuilder, NewRecord};
 
 use crate::client::rpc::{self, PRODUCE_VERSION};
-use crate::script::{ALL, Cluster, TOPIC};
+use crate::script::{ALL, Cluster, LEADER, TOPIC};
 use crate::world::{MS, SECOND};
 
 static LARGE: [u8; 128 << 10] = [7; 128 << 10];
@@ -102,4 +102,49 @@ fn a_disk_that_hangs_alone_is_given_up_even_below_the_minimum_and_its_clients_ar
         assert!(cluster.now_ns() - begun_ns < within_ms * MS);
         assert!(cluster.finish(sent).is_err() && cluster.now_ns() - begun_ns < 5_100 * MS);
     }
+}
+
+#[test]
+fn a_broker_whose_disk_hangs_sends_its_clients_away_although_no_heartbeat_is_answered() {
+    let (mut cluster, [controller, sick, _]) = cluster(7, 1, &[1, 2]);
+    let begun_ns = cluster.now_ns();
+    pause(&cluster, &[sick], 50 * SECOND);
+    cluster.cut_one_way(sick, controller);
+    assert!(cluster.produce(sick, 0, b"record", ALL).is_err());
+    assert!(cluster.now_ns() - begun_ns < 6 * SECOND);
+}
+
+#[test]
+fn followers_that_a_flood_outruns_stay_in_sync_where_the_minimum_needs_them() {
+    const PARTITIONS: i32 = 64;
+    let (mut cluster, [one, leader, other]) = cluster(8, PARTITIONS, &[1, 2, 0]);
+    [one, other].iter().for_each(|follower| cluster.disk(*follower).set_queue_ns_per_kib(MS));
+    let begun_ns = cluster.now_ns();
+    for partition in (0..PARTITIONS).flat_map(|partition| [partition; 3]) {
+        cluster.produce(leader, partition, &LARGE, LEADER).expect("it leads");
+    }
+    cluster.until("all records are committed", |it| {
+        assert!((0..PARTITIONS).all(|partition| it.isr(partition).len() >= 2));
+        (0..PARTITIONS).all(|partition| it.offsets(leader, partition) == Some([0, 4, 4]))
+    });
+    assert!(cluster.now_ns() - begun_ns > 20 * SECOND, "the followers were late");
+}
+
+#[test]
+fn the_controller_gives_up_its_vote_although_all_disks_warn() {
+    let (mut cluster, brokers @ [controller, ..]) = cluster(9, 3, &[0, 1, 2]);
+    for (partition, broker) in (0..).zip(brokers) {
+        cluster.elect(partition, broker);
+    }
+    brokers
+        .iter()
+        .for_each(|broker| cluster.disk(*broker).set_capacity_bytes(Some(cluster.disk(*broker).used_bytes())));
+    for (partition, broker) in (0..).zip(brokers) {
+        while cluster.produce(broker, partition, &LARGE, LEADER).is_ok() {}
+    }
+    cluster.pass(5 * SECOND);
+    let image = cluster.image();
+    let voter = image.voters().values().find(|voter| voter.node_id.0 == controller).expect("it votes");
+    let request = requests::remove_voter(controller, voter.directory_id.expect("it has connected"));
+    assert_eq!(cluster.ask(controller, request, 0).error_code, 0);
 }

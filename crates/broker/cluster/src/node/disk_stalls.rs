@@ -36,7 +36,10 @@ impl Node {
     /// Transfers leadership to another voter, if this node is the leader and another voter is available whose disk
     /// works. Call this when this node's disk does not work.
     pub fn transfer_leadership(&self) {
-        self.machine.borrow_mut().transfer_leadership("this broker's disk does not work", self.rt.now());
-        self.work.beat();
+        let now = self.rt.now();
+        if self.machine.borrow().has_successor_with_sound_disk(now) {
+            self.machine.borrow_mut().transfer_leadership("this broker's disk does not work", now);
+            self.work.beat();
+        }
     }
 }

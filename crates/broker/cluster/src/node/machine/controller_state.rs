@@ -232,13 +232,21 @@ impl Machine {
         heard.filter(move |(_, at)| now.since(*at) <= MEMBER_SILENCE_MAX)
     }
 
-    /// Returns the recently active voter with a sound disk that has replicated the most entries. Ties go to the voter
-    /// heard from last.
+    /// Returns the recently active voter that has replicated the most entries, of those with a sound disk if there are
+    /// any. Ties go to the voter heard from last.
     pub(super) fn best_successor(&self, now: Monotonic) -> Option<u64> {
         let matched = |raft_id| self.raw.raft.prs().get(raft_id).map_or(0, |progress| progress.matched);
-        let is_sound = |voter: &Member| self.standings.has_sound_disk(voter.node_id, now);
-        let voters = self.members_heard(now).filter(|(id, _)| self.proposed.voters().get(id).is_some_and(is_sound));
-        voters.max_by_key(|(raft_id, at)| (matched(*raft_id), *at)).map(|(raft_id, _)| raft_id)
+        let voters = self.members_heard(now).filter(|(raft_id, _)| self.proposed.voters().contains_key(raft_id));
+        voters.max_by_key(|(id, at)| (self.has_sound_disk(*id, now), matched(*id), *at)).map(|(raft_id, _)| raft_id)
+    }
+
+    fn has_sound_disk(&self, raft_id: u64, now: Monotonic) -> bool {
+        self.proposed.voters().get(&raft_id).is_some_and(|voter| self.standings.has_sound_disk(voter.node_id, now))
+    }
+
+    /// Without such a successor, the role would only go round among failing disks.
+    pub(in crate::node) fn has_successor_with_sound_disk(&self, now: Monotonic) -> bool {
+        self.best_successor(now).is_some_and(|raft_id| self.has_sound_disk(raft_id, now))
     }
 
     /// Index of the last entry that every active member has, or will have once it receives its pending snapshot.
