@@ -202,25 +202,24 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
     let mut broker = Broker::start_with(image.hold(Options::default().shards(1)));
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "t", 1, &[]);
-    let produce = requests::produce("t", 0, -1, batch(&[&[7; 1_000_000]]));
+    // Large requests would wait in their sockets. These few bytes pass, and each request takes a page of memory.
+    let produce = requests::produce("t", 0, -1, batch(&[b"x"]));
     std::thread::scope(|scope| {
         let stall = image.stall();
-        for _ in 0..12 {
+        for _ in 0..80 {
             scope.spawn(|| {
                 let mut wire = Wire::connect(&bootstrap);
                 wire.set_limit(LIMIT);
-                // Send the maximum number of requests that one connection may have in flight; any more would queue in
-                // the kernel.
-                let sent: Vec<i32> = (0..16).map(|_| wire.send(&produce, PRODUCE_VERSION)).collect();
+                let sent: Vec<i32> = (0..400).map(|_| wire.send(&produce, PRODUCE_VERSION)).collect();
                 for id in sent {
                     let answer = wire.receive::<ProduceRequest>(PRODUCE_VERSION, id);
                     assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
                 }
             });
         }
-        // More than the budget that pipelined requests share: further ones have been received, and wait for it.
+        // The budget that pipelined requests share. Further ones wait for it.
         let shared = (112 * MIB) as f64;
-        eventually(LIMIT, "produces hold all that they may", || (broker.request_bytes() > shared).then_some(()));
+        eventually(LIMIT, "produces hold all that they may", || (broker.request_bytes() >= shared).then_some(()));
         for _ in 0..5 {
             let mut wire = Wire::connect(&bootstrap);
             assert_eq!(wire.ask(&ApiVersionsRequest::default(), 0).error_code, 0);

@@ -1,10 +1,10 @@
 //! Bounds in time the produce requests that a shard's connections have handed over. The excess waits in the sockets of the
 //! clients that flood.
 //!
-//! The unanswered requests may have as many bytes as were answered in the last second. So records wait for about a second
-//! in the brokers, whatever the limit is: this drive, a follower's, or the network. That is long enough to join them into
-//! large writes, and too short for a request to time out, or for a follower to fall out of sync. On a path that takes that
-//! long without any queue, such a window could never grow. So it covers at least one and a half of those times.
+//! The unanswered requests may have as many bytes as were answered in the last three seconds. So records wait for about
+//! that long in the brokers, whatever the limit is: this drive, a follower's, or the network. That is too short for a request
+//! to time out, or for a follower to fall out of sync. It is longer than an answer takes on any path that still works: on a
+//! slower one, the window would shrink with each round trip.
 //!
 //! *Invariants*: connections take turns, one request each. A connection neither waits nor counts while it has little in
 //! flight, or no more than its prompt answers have earned.
@@ -21,6 +21,7 @@ use runtime::Rt;
 use runtime::local::{Budget, Notify};
 
 const PERIOD: Duration = Duration::from_secs(1);
+const WINDOW_PERIODS: usize = 3;
 /// A request counts in its own period and in this many further ones.
 const PERIODS_COUNTED: usize = 4;
 /// The window of a shard that has had no load. It doubles with each round trip.
@@ -45,19 +46,16 @@ struct Shared {
 #[derive(Default)]
 struct Window {
     period: u64,
-    /// The time of the latest request that had little ahead of it, or of a faster one since.
-    unloaded: Duration,
     /// The bytes of the unanswered requests, by the age of their period.
     unanswered_bytes: [usize; 1 + PERIODS_COUNTED],
-    /// The bytes that were answered in this period, and in the previous one.
-    answered_bytes: [usize; 2],
+    /// The bytes that were answered, by the age of that period.
+    answered_bytes: [usize; 1 + WINDOW_PERIODS],
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Request {
     admitted: Monotonic,
     bytes: usize,
-    had_little_ahead: bool,
 }
 
 /// A request that counts in the window until this is dropped.
@@ -127,36 +125,33 @@ impl Window {
     /// A request may exceed the window, so none is too large.
     fn try_admit(&mut self, now: Monotonic, bytes: usize) -> Option<Request> {
         self.advance(now);
-        let ahead_bytes = self.unanswered_bytes.iter().sum::<usize>();
-        if ahead_bytes >= self.bytes() {
+        if self.unanswered_bytes.iter().sum::<usize>() >= self.bytes() {
             return None;
         }
         self.unanswered_bytes[0] += bytes;
-        Some(Request { admitted: now, bytes, had_little_ahead: ahead_bytes < WINDOW_BYTES_MIN })
+        Some(Request { admitted: now, bytes })
     }
 
+    /// The current period has only begun, so it counts only where it raises the window.
     fn bytes(&self) -> usize {
-        let periods = (1.5 * self.unloaded.div_duration_f64(PERIOD)).clamp(1.0, PERIODS_COUNTED as f64);
-        let [now_bytes, before_bytes] = self.answered_bytes;
-        ((now_bytes.max(before_bytes) as f64 * periods) as usize).max(WINDOW_BYTES_MIN)
+        self.answered_bytes.windows(WINDOW_PERIODS).map(|bytes| bytes.iter().sum()).fold(WINDOW_BYTES_MIN, usize::max)
     }
 
     fn advance(&mut self, now: Monotonic) {
         for _ in (self.period..period_of(now)).take(self.unanswered_bytes.len()) {
-            self.unanswered_bytes.rotate_right(1);
-            self.unanswered_bytes[0] = 0;
-            self.answered_bytes = [0, self.answered_bytes[0]];
+            for by_age in [&mut self.unanswered_bytes[..], &mut self.answered_bytes[..]] {
+                by_age.rotate_right(1);
+                by_age[0] = 0;
+            }
         }
         self.period = period_of(now);
     }
 
-    fn on_answered(&mut self, now: Monotonic, Request { admitted, bytes, had_little_ahead }: Request) {
+    fn on_answered(&mut self, now: Monotonic, Request { admitted, bytes }: Request) {
         self.advance(now);
         if let Some(unanswered) = self.unanswered_bytes.get_mut((self.period - period_of(admitted)) as usize) {
             *unanswered -= bytes;
             self.answered_bytes[0] += bytes;
-            let time = now.since(admitted);
-            self.unloaded = if had_little_ahead { time } else { self.unloaded.min(time) };
         }
     }
 }
@@ -197,18 +192,10 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_gets_the_whole_rate_and_waits_for_about_a_second() {
-        for (gap_ms, latency_ms) in [(1, 0), (100, 0), (2, 100), (20, 300)] {
+    fn a_flood_gets_the_whole_rate_and_waits_for_about_three_seconds() {
+        for (gap_ms, latency_ms) in [(1, 0), (100, 0), (2, 100), (20, 300), (10, 1_000), (10, 2_000)] {
             let (longest_ms, share) = flood(gap_ms, latency_ms);
-            assert!(longest_ms <= 1_100 && share > 0.9, "{longest_ms} ms and {share} at {gap_ms} and {latency_ms} ms");
-        }
-    }
-
-    #[test]
-    fn a_flood_gets_the_whole_rate_of_a_path_that_takes_seconds() {
-        for latency_ms in [900, 1_000, 1_500, 2_500] {
-            let (longest_ms, share) = flood(10, latency_ms);
-            assert!(longest_ms <= 2 * latency_ms && share > 0.9, "{longest_ms} ms and {share} at {latency_ms} ms");
+            assert!(longest_ms <= 3_100 && share > 0.9, "{longest_ms} ms and {share} at {gap_ms} and {latency_ms} ms");
         }
     }
 
