@@ -13,7 +13,7 @@ use mesh::Mesh;
 use mesh::disk_status::DiskStatus;
 use mesh::message::{Core, ProbeDisks};
 use metadata::controller::{DiskAdvice, DiskPace};
-use model::{Monotonic, ShardId};
+use model::ShardId;
 use runtime::Rt;
 use storage::drive::StallWatch;
 
@@ -27,8 +27,6 @@ pub(super) struct OwnDisks {
     blocked: BlockedShards,
     status: Arc<DiskStatus>,
     is_probing: Rc<Cell<bool>>,
-    advised: Cell<Monotonic>,
-    session_timeout: Duration,
 }
 
 impl OwnDisks {
@@ -40,8 +38,6 @@ impl OwnDisks {
             blocked: blocked.clone(),
             status: setup.disk_status.clone(),
             is_probing: Rc::default(),
-            advised: Cell::new(rt.now()),
-            session_timeout: Duration::from_millis(setup.config.broker.broker_session_timeout_ms),
         }
     }
 
@@ -69,16 +65,8 @@ impl OwnDisks {
         }
     }
 
-    /// A heartbeat that has reported `pace` was not answered. After a session timeout, other brokers probably lead.
-    pub(super) fn on_no_advice(&self, pace: DiskPace) {
-        if pace == DiskPace::Stalled && self.rt.now().since(self.advised.get()) >= self.session_timeout {
-            self.status.set_others_better_off(true);
-        }
-    }
-
     /// Follows the controller's reply to a heartbeat that has reported `pace`.
     pub(super) fn on_advice(&self, pace: DiskPace, advice: DiskAdvice) {
-        self.advised.set(self.rt.now());
         self.status.set_others_better_off(pace == DiskPace::Stalled && !advice.is_stall_shared);
         if advice.must_probe && !self.is_probing.replace(true) {
             let (probe, is_probing) = (self.mesh.call(Core::Shard(ShardId(0)), ProbeDisks), self.is_probing.clone());

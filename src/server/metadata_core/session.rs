@@ -95,10 +95,7 @@ impl Session {
                     self.rt.die(&format!("another process has taken this broker's place: {error}"));
                 }
                 Err(SubmitError::Stopping) => return,
-                Err(error) => {
-                    tracing::debug!(%error, "a heartbeat was not answered");
-                    disks.on_no_advice(pace);
-                }
+                Err(error) => tracing::debug!(%error, "a heartbeat was not answered"),
             }
             self.declare(defaults(&self.node.image())).await;
             self.declare_deleting(&deleting).await;

@@ -45,7 +45,7 @@ impl DiskStatus {
         self.are_others_better_off.store(are_better_off, Relaxed);
     }
 
-    /// Whether the controller knows a broker that does not share this one's stall, or has not answered for a whole session.
+    /// Whether the controller has heard of a stall here, and knows a broker that does not share it.
     pub fn are_others_better_off(&self) -> bool {
         self.are_others_better_off.load(Relaxed)
     }

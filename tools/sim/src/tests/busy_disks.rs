@@ -105,16 +105,6 @@ fn a_disk_that_hangs_alone_is_given_up_even_below_the_minimum_and_its_clients_ar
 }
 
 #[test]
-fn a_broker_whose_disk_hangs_sends_its_clients_away_although_no_heartbeat_is_answered() {
-    let (mut cluster, [controller, sick, _]) = cluster(7, 1, &[1, 2]);
-    let begun_ns = cluster.now_ns();
-    pause(&cluster, &[sick], 50 * SECOND);
-    cluster.cut_one_way(sick, controller);
-    assert!(cluster.produce(sick, 0, b"record", ALL).is_err());
-    assert!(cluster.now_ns() - begun_ns < 6 * SECOND);
-}
-
-#[test]
 fn followers_that_a_flood_outruns_stay_in_sync_where_the_minimum_needs_them() {
     const PARTITIONS: i32 = 64;
     let (mut cluster, [one, leader, other]) = cluster(8, PARTITIONS, &[1, 2, 0]);

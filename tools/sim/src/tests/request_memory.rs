@@ -25,7 +25,11 @@ fn with_one_record(shards: &[usize], replicas: &[i32]) -> Cluster {
 
 /// Sends broker 1 a batch for partition 0, together with partitions that do not exist. Reads no response.
 fn send(cluster: &mut Cluster, acks: i16, unknown_partitions: i32) -> Wire {
-    let batch = BatchBuilder::new(0).with(NewRecord::value(&vec![7; VALUE_BYTES])).build();
+    send_bytes(cluster, VALUE_BYTES, acks, unknown_partitions)
+}
+
+fn send_bytes(cluster: &mut Cluster, value_bytes: usize, acks: i16, unknown_partitions: i32) -> Wire {
+    let batch = BatchBuilder::new(0).with(NewRecord::value(&vec![7; value_bytes])).build();
     let mut request = rpc::produce(TOPIC, 0, batch, acks);
     let unknown = (1..=unknown_partitions).map(|index| PartitionProduceData::default().with_index(index));
     request.topic_data[0].partition_data.extend(unknown);
@@ -89,11 +93,12 @@ fn a_log_takes_no_batches_after_a_stall_until_those_of_timed_out_requests_are_fl
     let mut cluster = with_one_record(&[1], &[1]);
     cluster.disk(1).set_queue_ns_per_kib(MS);
     cluster.disk(1).stall_until(cluster.now_ns() + 35 * SECOND);
-    let _wires = Vec::from_iter((0..100).map(|_| send(&mut cluster, LEADER, 0)));
+    // Larger requests would wait for the shard's inflow, and never reach the log.
+    let _wires = Vec::from_iter((0..300).map(|_| send_bytes(&mut cluster, 60_000, LEADER, 0)));
     cluster.pass(40 * SECOND);
     assert_eq!(held_bytes(&cluster), 0);
     assert_eq!(cluster.produce(1, 0, b"more", LEADER), Err(ResponseError::KafkaStorageError));
-    cluster.until("the log has caught up", |it| it.produce(1, 0, b"more", LEADER) == Ok(101));
+    cluster.until("the log has caught up", |it| it.produce(1, 0, b"more", LEADER) == Ok(301));
 }
 
 /// Each request grows by more than a shard's whole budget, and at least two of them share a shard. If they waited for
