@@ -23,12 +23,12 @@ const FLOOD_LASTS_NS: u64 = 6 * SECOND;
 const AFTERMATH_NS: u64 = 4 * SECOND;
 
 impl Operator<'_> {
-    /// All disks become slow, one of them twice as slow as the others, and get a flood.
+    /// All disks become slow, and get a flood. One is so much slower that its first flush cycles take seconds.
     pub(super) fn overload_disks(&mut self) -> Step {
         let slowest = self.any();
         if self.create_probed_topic(slowest, FLOOD_PARTITIONS)? {
             for broker in self.all() {
-                let ns = FLOOD_NS_PER_KIB * if broker == slowest { 2 } else { 1 };
+                let ns = FLOOD_NS_PER_KIB * if broker == slowest { 6 } else { 1 };
                 self.disks_of(&[broker]).iter().for_each(|disk| disk.set_queue_ns_per_kib(ns));
             }
             self.produce_everywhere(FLOOD_RECORD_BYTES);
