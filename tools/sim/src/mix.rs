@@ -303,6 +303,10 @@ impl Mix {
                 topic.idempotent_producers = 0;
             }
         }
+        if mix.slips.contains(&Slip::Overload) {
+            // One flush on the slowest disk may take longer than the simulator's usual limit.
+            mix.set("replica.lag.time.max.ms", "10000");
+        }
         if has_slow_follower {
             mix.rely_on_back_pressure();
         } else if is_cluster && constraints.aim.is_none() && dice.random_ratio(1, 3) {
