@@ -164,8 +164,8 @@ fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
     let seed = ends.iter().sum::<i64>().unsigned_abs();
     // Batches that fill for this long are too large for the shard's journal.
     let settings: &[_] = if seed % 3 == 0 { &[("linger.ms", "300")] } else { &[] };
-    let pump = Pump::start_with(&broker.bootstrap(), TOPIC, &ends[..PARTITIONS], seed, settings);
-    let quiet = Pump::go_on(&broker.bootstrap(), QUIET_TOPIC, &ends[PARTITIONS..], seed);
+    let mut pump = Pump::start_with(&broker.bootstrap(), TOPIC, &ends[..PARTITIONS], seed, settings);
+    let mut quiet = Pump::go_on(&broker.bootstrap(), QUIET_TOPIC, &ends[PARTITIONS..], seed);
     quiet.set_pause(QUIET_PAUSE);
     pump.advance(1);
     let mut deadline = Instant::now() + time;
@@ -209,4 +209,7 @@ fn produce(broker: &mut Broker, mut ledger: Ledger, time: Duration) {
         }
         pump.wait_for_news(MARK_INTERVAL_MAX);
     }
+    // A producer that still ran when this process exits could crash it.
+    pump.stop();
+    quiet.stop();
 }

@@ -9,11 +9,12 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use project::command::{command, quietly, watched};
+use project::command::{command, quietly};
 use rustix::system::{RebootCommand, finit_module, reboot};
 
 use super::machine::Boot;
@@ -77,9 +78,11 @@ fn run_test(boot: &Boot, disk: &Path) -> Result<()> {
     if boot.without_io_uring {
         project::io_uring::forbid().context("installing the seccomp filter")?;
     }
-    let (succeeded, said) = watched(&mut test)?;
-    ensure!(succeeded, "the test failed");
-    ensure!(said.iter().any(|line| line.contains("1 passed")), "the test did not run");
+    let output = test.stderr(Stdio::inherit()).output().context("starting the test")?;
+    let said = String::from_utf8_lossy(&output.stdout);
+    print!("{said}");
+    ensure!(output.status.success(), "the test ended with {}", output.status);
+    ensure!(said.contains("1 passed"), "the test did not run");
     Ok(())
 }
 
