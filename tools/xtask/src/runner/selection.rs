@@ -71,6 +71,7 @@ pub(super) const HEAVY_UNIT_TESTS: &[&str] = &[
     "shard::tests::drive::range::",
     "sim::run::tests::the_same_seed_gives_the_same_run",
     "sim::tests::bootstrap::",
+    "sim::tests::busy_disks::followers_that_a_flood_outruns_stay_in_sync_where_the_minimum_needs_them",
     "sim::tests::drives::",
     "sim::tests::queues::",
     "sim::tests::replication::an_old_leader_truncates_its_tail_and_all_logs_match",
