@@ -74,6 +74,9 @@ pub struct Leader {
     ack_timeout: Option<Duration>,
     /// A follower has taken longer than `ack_timeout`. Another broker may lead by now, so acks=-1 produces are refused.
     is_deserted: bool,
+    /// As of the last tick, the producers are faster than the followers that the minimum needs. Those with acks=0 and
+    /// acks=1 then wait for the high watermark too, or the backlog would grow without bound.
+    is_outrun: bool,
 }
 
 impl Leader {
@@ -106,6 +109,7 @@ impl Leader {
             watches: BTreeSet::new(),
             ack_timeout: None,
             is_deserted: false,
+            is_outrun: false,
         };
         leader.advance_high_watermark(&mut Vec::new());
         leader
@@ -186,7 +190,7 @@ impl Leader {
     /// or earlier if it is a duplicate. If it has reached that level already, the request is answered immediately.
     pub fn on_waiter(&mut self, acks: Acks, waiter: Waiter, fx: &mut Effects) {
         let reached = match acks {
-            Acks::None | Acks::Leader => self.offsets.flushed_end().0,
+            Acks::None | Acks::Leader => self.lesser_acks_end(),
             Acks::All => self.offsets.high_watermark().0,
         };
         if waiter.end_offset <= reached {
@@ -198,8 +202,17 @@ impl Leader {
 
     pub fn on_flushed(&mut self, end: FlushedEndOffset, fx: &mut Effects) {
         self.offsets.flush_to(end);
-        self.waiters.on_flushed(end, self.client_start(), fx);
+        self.release_lesser_acks(fx);
         self.advance_high_watermark(fx);
+    }
+
+    /// The offset up to which produces with acks=0 and acks=1 are answered.
+    fn lesser_acks_end(&self) -> i64 {
+        if self.is_outrun { self.offsets.high_watermark().0 } else { self.offsets.flushed_end().0 }
+    }
+
+    fn release_lesser_acks(&mut self, fx: &mut Effects) {
+        self.waiters.release_lesser_acks(self.lesser_acks_end(), self.client_start(), fx);
     }
 
     /// The first offset that a follower needs if it has no record of this log; see [`divergence::first_needed`].
@@ -370,6 +383,8 @@ impl Leader {
 
     fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
         self.isr.on_tick(now);
+        self.is_outrun = self.isr.is_outrun(self.offsets.log_end().0, now);
+        self.release_lesser_acks(fx);
         self.waiters.expire(now, self.offsets.flushed_end(), self.client_start(), fx);
         self.reevaluate(now, fx);
     }
@@ -420,6 +435,7 @@ impl Leader {
     /// a controller is known again.
     pub fn needs_tick(&self) -> bool {
         self.ack_timeout.is_some()
+            || self.is_outrun
             || self.probation.as_ref().is_some_and(|probation| probation.is_waiting())
             || !self.waiters.is_empty()
             || self.isr.needs_tick(self.offsets.log_end().0)
@@ -460,6 +476,9 @@ impl Leader {
         };
         if self.offsets.raise_high_watermark(target) {
             self.waiters.on_replicated(target, self.client_start(), fx);
+            if self.is_outrun {
+                self.release_lesser_acks(fx);
+            }
             self.wake_watches(fx);
         }
     }

@@ -27,3 +27,7 @@ pub(crate) const REPLICA_FLUSH: Duration = Duration::from_secs(2);
 
 /// An asynchronous replica that lags by no more than this has caught up: its move may end, or it may become synchronous.
 pub(crate) const COPIED_LAG_MAX: Duration = Duration::from_secs(1);
+
+/// How far producers with acks=0 and acks=1 may get ahead of the working followers that the minimum needs. Consumers
+/// and producers with acks=-1 wait behind all that these followers lack.
+pub(crate) const UNREPLICATED_LEAD_MAX: Duration = Duration::from_secs(1);

@@ -92,9 +92,10 @@ impl ProduceWaiters {
         self.flush_progress = FlushProgress { end_offset: flushed.0, since: now };
     }
 
-    pub(crate) fn on_flushed(&mut self, end: FlushedEndOffset, log_start: LogStartOffset, fx: &mut Effects) {
-        self.acks_none.release(end.0, |waiter| fx.push(waiter.acknowledge(log_start)));
-        self.acks_leader.release(end.0, |waiter| fx.push(waiter.acknowledge(log_start)));
+    /// Answers the produces with acks=0 and acks=1 below `end_offset`, which is flushed.
+    pub(crate) fn release_lesser_acks(&mut self, end_offset: i64, log_start: LogStartOffset, fx: &mut Effects) {
+        self.acks_none.release(end_offset, |waiter| fx.push(waiter.acknowledge(log_start)));
+        self.acks_leader.release(end_offset, |waiter| fx.push(waiter.acknowledge(log_start)));
     }
 
     pub(crate) fn on_replicated(&mut self, end: HighWatermark, log_start: LogStartOffset, fx: &mut Effects) {
@@ -111,7 +112,10 @@ impl ProduceWaiters {
     ) {
         let progress = self.note_flush_progress(flushed, now);
         self.acks_none.expire(now, progress, |waiter| fx.push(waiter.acknowledge(log_start)));
-        self.acks_leader.expire(now, progress, |waiter| fx.push(waiter.refuse(AckError::TimedOut)));
+        self.acks_leader.expire(now, progress, |waiter| {
+            let is_flushed = waiter.end_offset <= flushed.0;
+            fx.push(if is_flushed { waiter.acknowledge(log_start) } else { waiter.refuse(AckError::TimedOut) })
+        });
         self.acks_all.expire(now, progress, |waiter| fx.push(waiter.refuse(AckError::TimedOut)));
     }
 
