@@ -196,6 +196,14 @@ impl Log {
         self.retention.wants_ages_below = self.segments.active().base_offset;
         self.maintenance.note_chores();
     }
+    /// Whether an open transaction began below the log start. Such a log needs [`Log::on_start_saved`].
+    pub fn has_trimmed_open_transaction(&self) -> bool {
+        self.producers.oldest_open().is_some_and(|first_offset| first_offset < self.log_start_offset)
+    }
+    /// A checkpoint with this log start is durable. The last stable offset may rise.
+    pub fn on_start_saved(&mut self, log_start_offset: i64) {
+        self.producers.end_deleted_imports(log_start_offset.min(self.log_start_offset));
+    }
     fn why_trimmed(&self) -> DeleteReason {
         if self.config.is_tiered { DeleteReason::LocalStart } else { DeleteReason::LogStart }
     }
@@ -203,7 +211,6 @@ impl Log {
         assert!(to_offset <= self.flush.durable_end_offset(), "only what is durable can be deleted");
         self.log_start_offset = self.log_start_offset.max(to_offset);
         self.epochs.truncate_from_start(self.log_start_offset);
-        self.producers.end_deleted_imports(self.log_start_offset);
         self.retention.limit_offset = self.retention.limit_offset.max(self.log_start_offset);
         self.maintenance.note_chores();
         self.assert_offsets();

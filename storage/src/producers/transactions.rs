@@ -7,7 +7,8 @@
 //! *Not here*: which markers and batches a leader accepts (the shard), the list of aborted transactions (`log::aborts`).
 //!
 //! *Why* that exception: if the source deletes records before they are copied, a marker may be among them. Every
-//! replica applies the rule when its log start moves, and after a recovery or a truncation.
+//! replica applies the rule to its durable log start. A crash can undo any other start, and the records that return
+//! would then belong to no transaction.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -148,6 +149,11 @@ impl ProducerTable {
 
     pub fn open_transactions(&self) -> usize {
         self.known.borrow().transactions.as_ref().map_or(0, |transactions| transactions.open.len())
+    }
+
+    /// The first offset of the oldest open transaction.
+    pub(crate) fn oldest_open(&self) -> Option<i64> {
+        self.known.borrow().transactions.as_ref()?.open.keys().next().copied()
     }
 
     /// The producer and the first offset of each open transaction, oldest first.

@@ -14,13 +14,27 @@ impl Logs {
     /// later: only callers that need it durable now must handle the error.
     pub(crate) async fn write_checkpoint(&self, dir: &LogDir) -> Result<(), DiskError> {
         let mut entries = Vec::new();
+        let mut awaited_starts = Vec::new();
         self.replicas.table_mut().checkpoint(dir.id(), |replica| {
             // The entry of a log that is being truncated was set by the truncation, and must not be overwritten.
-            let is_due = !self.replicas.states.is_truncating(replica.id);
-            entries.extend(is_due.then(|| (replica.id, replica.checkpoint())));
-            is_due
+            if self.replicas.states.is_truncating(replica.id) {
+                return false;
+            }
+            let checkpoint = replica.checkpoint();
+            entries.push((replica.id, checkpoint));
+            // Such a log is visited again, in case this checkpoint fails.
+            let awaits_start = replica.log.has_trimmed_open_transaction();
+            awaited_starts.extend(awaits_start.then_some((replica.id, checkpoint.log_start_offset)));
+            !awaits_start
         });
-        dir.recovery.write_checkpoint(entries).await.inspect_err(|error| dir.on_write_failed(error))
+        dir.recovery.write_checkpoint(entries).await.inspect_err(|error| dir.on_write_failed(error))?;
+        for (id, log_start_offset) in awaited_starts {
+            if let Some(replica) = self.replicas.table_mut().get_mut(id).filter(|replica| dir.holds(replica)) {
+                replica.log.on_start_saved(log_start_offset);
+            }
+            self.replicas.wake_watches(id);
+        }
+        Ok(())
     }
 
     /// Writes the checkpoints of the directories that hold these replicas. Replicas that are not open are skipped.

@@ -1,7 +1,8 @@
 //! What the model allows but does not demand, and what it reaches too rarely.
 
 use model::ProducerId;
-use records::batch::read_marker;
+use model::transaction::Producer;
+use records::batch::{BatchBuilder, NewRecord, read_marker};
 
 use super::*;
 use crate::log::Aborted;
@@ -228,4 +229,29 @@ fn a_transaction_stays_open_when_its_records_are_deleted_and_its_producer_is_idl
     pair.restart(LEADER, 0);
     let log = pair.rigs[LEADER].log();
     assert_eq!((log.producers().open_since(), log.last_stable_offset(21)), (vec![(ProducerId(1), 0)], 18));
+}
+
+#[test]
+fn an_imported_transaction_ends_only_when_the_deletion_of_its_records_is_durable() {
+    let mut pair = Pair::new(LogFaults::default());
+    let producer = Producer { id: ProducerId(ProducerId::IMPORTED + 1), epoch: 0 };
+    let rig = &mut pair.rigs[LEADER];
+    let batch = BatchBuilder::new(rig.now_ms).in_transaction(producer).with(NewRecord::value(b"aborted")).build();
+    rig.append(&batch).expect("appended");
+    rig.append_record(0, 1, 20);
+    rig.flush_all();
+
+    // The log saves its producers, but the checkpoint with the new start is never written.
+    rig.log().trim(1);
+    rig.log().start_closing();
+    rig.maintain_some(&mut { u32::MAX }).expect("the power stays on");
+    rig.known.recovery_point = rig.log().recovery_point();
+    assert_eq!(rig.known.recovery_point, 2);
+    rig.restart(0).expect("it recovers");
+    assert_eq!((rig.log().offsets().log_start_offset, rig.log().last_stable_offset(2)), (0, 0));
+
+    rig.log().trim(1);
+    assert!(rig.log().has_trimmed_open_transaction());
+    rig.log().on_start_saved(1);
+    assert_eq!(rig.log().last_stable_offset(2), 2);
 }
