@@ -16,9 +16,10 @@ use super::budget::{Budget, Operation, Producers, Queue};
 use super::queue::{ClaimId, FairQueue, Waiting};
 use super::work::PIECE_BYTES;
 
-/// Neither a measurement nor a flood waits longer than this for claims that do not end. A shard that stalls keeps its
-/// claims, and so does a read that hangs.
+/// How long a measurement or a flood waits for claims that do not end. A shard that stalls keeps its claims, and so does
+/// a read that hangs.
 pub const CLAIM_PATIENCE: Duration = Duration::from_millis(500);
+const MEASUREMENT_PATIENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Admission {
@@ -94,7 +95,9 @@ impl Admission {
         }
         let &Waiting { id, bytes, .. } = self.queue.next()?;
         if self.measurement.is_none() && self.budget.is_measurement_due(id.work, now) {
-            self.measurement = Some(Measurement { id, deadline: now.after(CLAIM_PATIENCE) });
+            // On a slow drive, the claims in flight need longer than the usual patience.
+            let patience = (2 * self.budget.latest_time(id.work)).clamp(CLAIM_PATIENCE, MEASUREMENT_PATIENCE_MAX);
+            self.measurement = Some(Measurement { id, deadline: now.after(patience) });
         }
         if let Some(Measurement { id, .. }) = self.measurement {
             let claim = self.queue.get_mut(id).filter(|_| self.admitted.is_empty())?;
@@ -150,4 +153,39 @@ impl Admission {
 
 fn least_bytes(work: Work, wanted_bytes: usize) -> usize {
     if work.is_divisible() { wanted_bytes.min(PIECE_BYTES) } else { wanted_bytes }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two shards flood a drive without a limit on its rate, whose operations slow down from 2 ms to 800 ms after 5 s.
+    /// An operation beside another waits for that one's commit too.
+    #[test]
+    fn a_flood_regains_its_rate_on_a_drive_that_has_become_slow() {
+        const WANTED_BYTES: usize = 8 << 20;
+        let mut admission = Admission::default();
+        let mut claims = [0, 1].map(|shard| (admission.add(ShardId(shard), Work::Flood, WANTED_BYTES), None));
+        let mut late_bytes = 0;
+        for ms in 0..30_000 {
+            let now = Monotonic(0).after(Duration::from_millis(ms));
+            admission.admit(now, Producers::Absent);
+            for (shard, (id, running)) in claims.iter_mut().enumerate() {
+                match *running {
+                    None if admission.poll(*id, Waker::noop()).is_ready() => {
+                        let slow_ms = if admission.admitted.len() == 1 { 800 } else { 1_100 + 300 * shard as u64 };
+                        *running = Some((ms, if ms < 5_000 { 2 } else { slow_ms }));
+                    }
+                    Some((begun_ms, time_ms)) if ms == begun_ms + time_ms => {
+                        let bytes = admission.on_ended(now, *id, Duration::from_millis(time_ms), Producers::Absent);
+                        late_bytes += if ms >= 20_000 { bytes } else { 0 };
+                        admission.remove(*id);
+                        (*id, *running) = (admission.add(ShardId(shard), Work::Flood, WANTED_BYTES), None);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        assert!(late_bytes >= 80 << 20, "{} MiB in the last 10 s", late_bytes >> 20);
+    }
 }

@@ -72,6 +72,8 @@ pub(super) struct Operation {
 #[derive(Clone, Copy, Default)]
 struct ClassTimes {
     unloaded: Option<Duration>,
+    /// The time of the latest operation that ran alone.
+    measured: Duration,
     /// When the unloaded time must be measured again.
     due: Monotonic,
     /// The operations of the class that must end before the time is due again.
@@ -85,8 +87,10 @@ struct ClassTimes {
 impl ClassTimes {
     fn on_measured(&mut self, now: Monotonic, time: Duration, queue: Queue, producers: Producers) {
         let known = self.unloaded.unwrap_or_default();
+        let measured_before = std::mem::replace(&mut self.measured, time);
         let time_max = match producers {
-            _ if queue == Queue::Long => 2 * known + LONG_QUEUE,
+            // One slow operation may have met a stall. Two show a slower drive.
+            _ if queue == Queue::Long => measured_before + LONG_QUEUE,
             // Background work that took the cycles' queue for the drive's own time would keep that queue alive.
             // Without it, an operation waits for half a round of cycles on average.
             Producers::SpacedOut(interval) => known.max(interval / 2).max(SHORT_QUEUE_MAX),
@@ -130,6 +134,12 @@ impl Budget {
         self.times_by_work[work as usize].queued
     }
 
+    /// How long the latest operation of this class has taken.
+    pub(super) fn latest_time(&self, work: Work) -> Duration {
+        let times = &self.times_by_work[work as usize];
+        times.fastest.unwrap_or_default() + times.queued
+    }
+
     pub(super) fn postpone_measurement(&mut self, work: Work, now: Monotonic) {
         self.times_by_work[work as usize].postpone(now, 1);
     }
@@ -163,6 +173,16 @@ impl Budget {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn two_slow_measurements_show_a_slower_drive_and_one_does_not() {
+        let mut times = ClassTimes::default();
+        let unloaded_ms = [1, 800, 1, 800, 800].map(|ms| {
+            times.on_measured(Monotonic(0), Duration::from_millis(ms), Queue::Long, Producers::Absent);
+            times.unloaded.unwrap_or_default().as_millis()
+        });
+        assert_eq!(unloaded_ms, [1, 26, 1, 26, 800]);
+    }
 
     #[test]
     fn a_flood_keeps_its_budget_on_a_distant_drive_whose_flushes_wait_for_each_other() {
