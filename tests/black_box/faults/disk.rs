@@ -225,6 +225,7 @@ fn produce_requests_that_fill_the_memory_do_not_block_metadata_requests() {
             assert_eq!(wire.ask(&ApiVersionsRequest::default(), 0).error_code, 0);
             assert_eq!(wire.ask(&requests::metadata_of_all_topics(), 9).topics.len(), 1);
         }
+        assert!(broker.request_bytes() < shared + (4 * MIB) as f64, "the other 13 MiB of requests wait");
         drop(stall);
     });
     broker.stop(LIMIT);

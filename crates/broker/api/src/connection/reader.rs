@@ -106,7 +106,7 @@ async fn read_one(
     let checked = crate::check(broker, session, &frame)?;
     let mut admitted = None;
     let of_shard = if is_produce {
-        admitted = Some(admit_produce(broker, connections, connection, bytes).await);
+        admitted = Some(take_turn(broker, connections, connection, bytes).await);
         let permit = memory.admit_produce(connection, bytes, checked.decoded_bytes(), arrived).await;
         connection_permit.resize(permit.bytes());
         Some(permit)
@@ -125,7 +125,7 @@ async fn read_one(
 }
 
 /// Waits until the connection's credit covers a produce request, or the shard's inflow has room for it.
-async fn admit_produce(broker: &Broker, connections: &Connections, connection: &Connection, bytes: usize) -> Admitted {
+async fn take_turn(broker: &Broker, connections: &Connections, connection: &Connection, bytes: usize) -> Admitted {
     let credit = &connection.credit;
     let (at, counted) = if credit.covers(bytes) {
         (connection.session.last_progress(), None)
