@@ -159,26 +159,28 @@ fn least_bytes(work: Work, wanted_bytes: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// Two shards flood a drive without a limit on its rate, whose operations slow down from 2 ms to 800 ms after 5 s.
-    /// An operation beside another waits for that one's commit too.
-    #[test]
-    fn a_flood_regains_its_rate_on_a_drive_that_has_become_slow() {
+    /// Two shards flood a drive without a limit on its rate, whose operations take 800 ms from `slow_ms` on. An operation
+    /// beside another waits for that one's commit too. Returns the MiB of the 5 s that begin 10 s after `slow_ms`.
+    fn flood(slow_ms: u64, has_other_work: bool) -> usize {
         const WANTED_BYTES: usize = 8 << 20;
         let mut admission = Admission::default();
+        let mut other = has_other_work.then(|| admission.add(ShardId(0), Work::WriteBack, 1));
+        admission.admit(Monotonic(0), Producers::Absent);
         let mut claims = [0, 1].map(|shard| (admission.add(ShardId(shard), Work::Flood, WANTED_BYTES), None));
         let mut late_bytes = 0;
-        for ms in 0..30_000 {
+        for ms in 0..slow_ms + 15_000 {
             let now = Monotonic(0).after(Duration::from_millis(ms));
+            other.take_if(|_| ms == 800).into_iter().for_each(|id| admission.remove(id));
             admission.admit(now, Producers::Absent);
             for (shard, (id, running)) in claims.iter_mut().enumerate() {
                 match *running {
                     None if admission.poll(*id, Waker::noop()).is_ready() => {
-                        let slow_ms = if admission.admitted.len() == 1 { 800 } else { 1_100 + 300 * shard as u64 };
-                        *running = Some((ms, if ms < 5_000 { 2 } else { slow_ms }));
+                        let time_ms = if admission.admitted.len() == 1 { 800 } else { 900 + 100 * shard as u64 };
+                        *running = Some((ms, if ms < slow_ms { 2 } else { time_ms }));
                     }
                     Some((begun_ms, time_ms)) if ms == begun_ms + time_ms => {
                         let bytes = admission.on_ended(now, *id, Duration::from_millis(time_ms), Producers::Absent);
-                        late_bytes += if ms >= 20_000 { bytes } else { 0 };
+                        late_bytes += if ms >= slow_ms + 10_000 { bytes } else { 0 };
                         admission.remove(*id);
                         (*id, *running) = (admission.add(ShardId(shard), Work::Flood, WANTED_BYTES), None);
                     }
@@ -186,6 +188,12 @@ mod tests {
                 }
             }
         }
-        assert!(late_bytes >= 80 << 20, "{} MiB in the last 10 s", late_bytes >> 20);
+        late_bytes >> 20
+    }
+
+    #[test]
+    fn a_flood_reaches_its_rate_on_a_drive_that_is_slow_or_becomes_so() {
+        let mib = [flood(0, false), flood(0, true), flood(5_000, false)];
+        assert!(mib.iter().all(|mib| *mib >= 64), "{mib:?}");
     }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use model::Monotonic;
 
-use super::Work;
+use super::{CLAIM_PATIENCE, Work};
 
 const INITIAL_BYTES: f64 = (2 << 20) as f64;
 /// The bounds of the queue that background work may keep, so that a late wake-up does not leave the drive idle. A
@@ -97,8 +97,17 @@ impl ClassTimes {
             // One stall must not allow a long queue.
             Producers::Absent | Producers::Present(_) => 2 * known + SHORT_QUEUE_MAX,
         };
-        let time = *self.unloaded.insert(time.min(time_max));
-        self.postpone(now, if time > known * 5 / 4 { DOUBT_DIVISOR } else { 1 });
+        let unloaded = *self.unloaded.insert(time.min(time_max));
+        if queue == Queue::Long && time > unloaded {
+            // The budget would shrink until the second measurement.
+            self.make_due(now);
+        } else {
+            self.postpone(now, if unloaded > known * 5 / 4 { DOUBT_DIVISOR } else { 1 });
+        }
+    }
+
+    fn make_due(&mut self, now: Monotonic) {
+        (self.due, self.operations_left) = (now, 0);
     }
 
     fn postpone(&mut self, now: Monotonic, divisor: u32) {
@@ -152,6 +161,9 @@ impl Budget {
         times.queued = time - fastest;
         if was_alone {
             times.on_measured(now, time, queue, producers);
+        } else if times.unloaded.is_none() && time > CLAIM_PATIENCE {
+            // The first measurement could not know how long it must wait on this drive.
+            times.make_due(now);
         }
         let Some(unloaded) = times.unloaded.filter(|_| work != Work::Probe) else { return };
         let queue_time = match (queue, producers) {
