@@ -137,6 +137,7 @@ impl Drive {
         let result = change(&mut state);
         let producers = state.producers();
         let (admitted, is_flood_held) = state.admission.admit(now, producers);
+        state.crowding.on_admission(now, is_flood_held);
         if is_flood_held {
             self.on_crowded(&mut state);
         }

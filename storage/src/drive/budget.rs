@@ -85,12 +85,14 @@ struct ClassTimes {
 }
 
 impl ClassTimes {
-    fn on_measured(&mut self, now: Monotonic, time: Duration, queue: Queue, producers: Producers) {
+    fn on_measured(&mut self, now: Monotonic, time: Duration, (work, queue): (Work, Queue), producers: Producers) {
         let known = self.unloaded.unwrap_or_default();
+        let is_flood = work == Work::Flood;
         let measured_before = std::mem::replace(&mut self.measured, time);
         let time_max = match producers {
             // One slow operation may have met a stall. Two show a slower drive.
-            _ if queue == Queue::Long => measured_before + LONG_QUEUE,
+            _ if is_flood => measured_before + LONG_QUEUE,
+            _ if queue == Queue::Long => 2 * known + LONG_QUEUE,
             // Background work that took the cycles' queue for the drive's own time would keep that queue alive.
             // Without it, an operation waits for half a round of cycles on average.
             Producers::SpacedOut(interval) => known.max(interval / 2).max(SHORT_QUEUE_MAX),
@@ -98,7 +100,7 @@ impl ClassTimes {
             Producers::Absent | Producers::Present(_) => 2 * known + SHORT_QUEUE_MAX,
         };
         let unloaded = *self.unloaded.insert(time.min(time_max));
-        if queue == Queue::Long && time > unloaded {
+        if is_flood && time > unloaded {
             // The budget would shrink until the second measurement.
             self.make_due(now);
         } else {
@@ -160,8 +162,8 @@ impl Budget {
         let fastest = *times.fastest.insert(times.fastest.map_or(time, |known| time.min(known * 257 / 256)));
         times.queued = time - fastest;
         if was_alone {
-            times.on_measured(now, time, queue, producers);
-        } else if times.unloaded.is_none() && time > CLAIM_PATIENCE {
+            times.on_measured(now, time, (work, queue), producers);
+        } else if work == Work::Flood && times.unloaded.is_none() && time > CLAIM_PATIENCE {
             // The first measurement could not know how long it must wait on this drive.
             times.make_due(now);
         }
@@ -190,7 +192,7 @@ mod tests {
     fn two_slow_measurements_show_a_slower_drive_and_one_does_not() {
         let mut times = ClassTimes::default();
         let unloaded_ms = [1, 800, 1, 800, 800].map(|ms| {
-            times.on_measured(Monotonic(0), Duration::from_millis(ms), Queue::Long, Producers::Absent);
+            times.on_measured(Monotonic(0), Duration::from_millis(ms), (Work::Flood, Queue::Long), Producers::Absent);
             times.unloaded.unwrap_or_default().as_millis()
         });
         assert_eq!(unloaded_ms, [1, 26, 1, 26, 800]);

@@ -38,6 +38,7 @@ pub enum Shortage {
 #[derive(Default)]
 pub(super) struct Crowding {
     crowded_until: Monotonic,
+    is_flood_held: bool,
     /// The verdict, and until when it counts.
     shortage: (Shortage, Monotonic),
     /// When the current period began, and the drive's count of bytes then.
@@ -57,6 +58,13 @@ impl Crowding {
 
     pub(super) fn shortage(&self) -> (Shortage, Monotonic) {
         self.shortage
+    }
+
+    /// Notes whether a flood waits from now on. A drive is crowded throughout such a wait, however long its groups take.
+    pub(super) fn on_admission(&mut self, now: Monotonic, is_flood_held: bool) {
+        if std::mem::replace(&mut self.is_flood_held, is_flood_held) {
+            self.crowded_until = self.crowded_until.max(now.after(Duration::from_millis(1)));
+        }
     }
 
     /// The drive has shown that it is crowded. It has transferred `total_bytes` so far.
