@@ -345,14 +345,16 @@ impl Isr {
         members.any(|replica| self.lacking_since(replica, log_end).is_some_and(|since| now.since(since) > time))
     }
 
-    /// Whether the minimum needs a member that makes progress, but is more than [`limits::UNREPLICATED_LEAD_MAX`]
-    /// behind.
-    pub(crate) fn is_outrun(&self, log_end: i64, now: Monotonic) -> bool {
+    /// Whether the minimum needs a member that is more than [`limits::UNREPLICATED_LEAD_MAX`] behind. That begins only
+    /// with a sign of its progress, and lasts while it is in sync: a slow follower may acknowledge nothing for seconds.
+    pub(crate) fn is_outrun(&self, was_outrun: bool, log_end: i64, now: Monotonic) -> bool {
         let is_recent = |at: Monotonic| now.since(at) <= limits::UNREPLICATED_LEAD_MAX;
         let is_near = |replica: &Replica| self.lacking_since(replica, log_end).is_none_or(is_recent);
+        let works =
+            |replica: &Replica| was_outrun || is_near(replica) || replica.streams_moved_at.is_some_and(is_recent);
         let is_enough_if =
             |is: &dyn Fn(&Replica) -> bool| self.meets_min(|it| it.is_member && it.is_caught_up && is(it));
-        !is_enough_if(&is_near) && is_enough_if(&|it| is_near(it) || it.streams_moved_at.is_some_and(is_recent))
+        !is_enough_if(&is_near) && is_enough_if(&works)
     }
 
     fn progress(&self, replica: &Replica, log_end: i64) -> FollowerProgress {

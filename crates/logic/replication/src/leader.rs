@@ -362,7 +362,7 @@ impl Leader {
     }
 
     /// The log start offset that producers are told.
-    fn client_start(&self) -> LogStartOffset {
+    pub fn client_start(&self) -> LogStartOffset {
         self.tier_start.unwrap_or(self.offsets.log_start())
     }
 
@@ -383,7 +383,7 @@ impl Leader {
 
     fn expire(&mut self, now: Monotonic, fx: &mut Effects) {
         self.isr.on_tick(now);
-        self.is_outrun = self.isr.is_outrun(self.offsets.log_end().0, now);
+        self.is_outrun = self.isr.is_outrun(self.is_outrun, self.offsets.log_end().0, now);
         self.release_lesser_acks(fx);
         self.waiters.expire(now, self.offsets.flushed_end(), self.client_start(), fx);
         self.reevaluate(now, fx);
@@ -408,6 +408,11 @@ impl Leader {
     fn look_for_replicas(&mut self, now: Monotonic) {
         let log_end = self.offsets.log_end().0;
         self.is_deserted = self.ack_timeout.is_some_and(|ack_timeout| self.isr.lacks_for(ack_timeout, log_end, now));
+    }
+
+    /// Hands the wanted produces over to the caller, which must answer them.
+    pub fn take_waiters(&mut self, is_wanted: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
+        self.waiters.take(is_wanted)
     }
 
     /// The leadership ended, or the disk is full: refuses all waiting produces with `reason`, and wakes all waiting

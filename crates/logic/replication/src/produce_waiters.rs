@@ -48,13 +48,13 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    pub(crate) fn acknowledge(&self, log_start: LogStartOffset) -> Effect {
+    pub fn acknowledge(&self, log_start: LogStartOffset) -> Effect {
         let Waiter { ticket, base_offset, log_append_time_ms, .. } = *self;
         let acknowledged = Acknowledged { base_offset, log_start_offset: log_start.0, log_append_time_ms };
         Effect::Answer { ticket, outcome: Ok(acknowledged) }
     }
 
-    fn refuse(&self, reason: AckError) -> Effect {
+    pub fn refuse(&self, reason: AckError) -> Effect {
         Effect::Answer { ticket: self.ticket, outcome: Err(reason) }
     }
 }
@@ -139,6 +139,11 @@ impl ProduceWaiters {
 
     pub(crate) fn refuse_acks_all(&mut self, reason: AckError, fx: &mut Effects) {
         self.acks_all.drain(|waiter| fx.push(waiter.refuse(reason)));
+    }
+
+    /// Removes the wanted produces that expect a response.
+    pub(crate) fn take(&mut self, is_wanted: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
+        [&mut self.acks_leader, &mut self.acks_all].into_iter().flat_map(|queue| queue.take(&is_wanted)).collect()
     }
 
     /// Ends every wait. The produces that expect a response are refused with `reason`.

@@ -91,6 +91,12 @@ impl Queue {
         self.waiters.drain(..).for_each(each);
     }
 
+    pub(super) fn take(&mut self, is_wanted: impl Fn(&Waiter) -> bool) -> VecDeque<Waiter> {
+        let (taken, left) = self.waiters.iter().partition(|waiter| is_wanted(waiter));
+        self.waiters = left;
+        taken
+    }
+
     pub(super) fn overdue_end_offset(&self) -> i64 {
         self.overdue_end_offset
     }
