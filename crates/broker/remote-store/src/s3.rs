@@ -14,7 +14,7 @@ mod transport;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryFutureExt, stream};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, RetryConfig};
@@ -39,14 +39,16 @@ pub(crate) struct S3 {
     writes: Lane,
 }
 
-/// Applies the `AWS_` variables. Unless they say otherwise, payloads are signed only without TLS: TLS protects them
-/// already, and their hash takes a third of an upload's CPU time.
+/// Applies the `AWS_` variables. Unless they say otherwise, a put has a checksum, which Object Lock demands. Amazon gets
+/// a CRC and no signed payload, because SHA-256 takes a third of an upload's CPU time. Not all other stores know that CRC.
 fn configured<'a>(variables: impl Iterator<Item = (&'a str, &'a str)>) -> AmazonS3Builder {
     let known = variables.filter_map(|(name, value)| Some((name.to_ascii_lowercase().parse::<Key>().ok()?, value)));
-    let known = Vec::from_iter(known);
-    let has_tls = |endpoint| Url::parse(endpoint).is_ok_and(|url| url.scheme() == "https");
-    let mut endpoints = known.iter().filter(|(key, _)| matches!(key, Key::Endpoint | Key::S3Endpoint));
-    let builder = AmazonS3Builder::new().with_unsigned_payload(endpoints.all(|(_, endpoint)| has_tls(endpoint)));
+    let mut known = Vec::from_iter(known);
+    let is_amazon = !known.iter().any(|(key, _)| matches!(key, Key::Endpoint | Key::S3Endpoint));
+    let mut builder = AmazonS3Builder::new().with_unsigned_payload(is_amazon);
+    if known.extract_if(.., |variable| *variable == (Key::Checksum, "none")).count() == 0 {
+        builder = builder.with_checksum_algorithm(if is_amazon { Checksum::CRC64NVME } else { Checksum::SHA256 });
+    }
     known.into_iter().fold(builder, |builder, (key, value)| builder.with_config(key, value))
 }
 
@@ -195,10 +197,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn payloads_are_signed_only_without_tls_or_on_request() {
-        let is_signed =
-            |variable| configured([variable].into_iter()).get_config_value(&Key::UnsignedPayload).unwrap() == "false";
-        assert!(!is_signed(("AWS_REGION", "eu-west-1")) && !is_signed(("AWS_ENDPOINT", "https://store:9000")));
-        assert!(is_signed(("AWS_ENDPOINT", "http://store:9000")) && is_signed(("AWS_UNSIGNED_PAYLOAD", "false")));
+    fn puts_have_a_checksum_and_only_amazon_gets_unsigned_payloads() {
+        let terms = |variable| {
+            [Key::UnsignedPayload, Key::Checksum]
+                .map(|key| configured([variable].into_iter()).get_config_value(&key).unwrap_or_default())
+        };
+        assert_eq!(terms(("AWS_REGION", "eu-west-1")), ["true", "crc64nvme"]);
+        assert_eq!(terms(("AWS_ENDPOINT", "https://store:9000")), ["false", "sha256"]);
+        assert_eq!(terms(("AWS_UNSIGNED_PAYLOAD", "false")), ["false", "crc64nvme"]);
+        assert_eq!(terms(("AWS_CHECKSUM_ALGORITHM", "none")), ["true", ""]);
     }
 }

@@ -123,6 +123,8 @@ impl Request<'_> {
             Ok(_) => Verdict::Final,
             // A bulk delete has this code for single objects, under the status 200.
             Err(StoreError::Failed { cause, .. }) if cause.contains("SlowDown") => Verdict::Throttled,
+            // Amazon sends this code with the status 400.
+            Err(StoreError::Failed { cause, .. }) if cause.contains("RequestTimeout") => Verdict::Transient,
             Err(_) => exchange.verdict(),
         };
         match verdict {
