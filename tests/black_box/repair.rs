@@ -99,7 +99,9 @@ fn offsets_that_no_replica_has_are_reported_and_dropped_only_by_an_operator() {
     assert_eq!(listed.stdout.matches(&format!("offsets {} are damaged", shown(&lost))).count(), 3, "{}", listed.stdout);
     assert_eq!(page.json("health")["lost_offsets"], json!(1));
     let too_many = shown(&(lost.start..lost.end + 1));
-    assert!(!page.shell(&format!("chronik partition accept-loss orders-0 {too_many} -b $BROKERS")).status.success());
+    assert!(
+        !page.shell(&format!("chronik partition accept-loss orders-0 {too_many} --yes -b $BROKERS")).status.success()
+    );
 
     page.run("Going on without them");
     assert_read_without(&cluster.bootstrap(), &[lost]);

@@ -63,11 +63,11 @@ impl User {
 
 #[test]
 #[ignore = "needs cargo xtask tools"]
-fn a_change_that_did_not_ask_before_asks_on_a_terminal_and_warns_a_script() {
+fn a_change_that_destroys_no_records_asks_on_a_terminal_and_warns_a_script() {
     let user = User::new();
     user.runs("user create u", "one");
+    user.runs("config set log.dir.usage.max.percent=99 --yes", "");
     for line in [
-        "config set log.dir.usage.max.percent=99",
         "config set min.insync.replicas=4",
         "topic alter t --set max.message.bytes=1KiB",
         "user password u",

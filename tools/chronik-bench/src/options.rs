@@ -150,9 +150,13 @@ pub(crate) struct Options {
     /// A config of the topic, e.g. min.insync.replicas=2; an existing topic must have it (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = values::topic_config, action = ArgAction::Append, help_heading = "Topic")]
     pub topic_config: Vec<Pair>,
-    /// Delete the topic after the run; a terminal is asked first if the topic exists already
+    /// Delete the topic after the run; asks first if the topic exists already
     #[arg(long, help_heading = "Topic")]
     pub delete_topic: bool,
+    /// Do not ask before --delete-topic deletes a topic that exists already
+    #[arg(long, requires = "delete_topic", help_heading = "Topic")]
+    #[serde(skip)]
+    pub yes: bool,
 
     /// Bytes of each value: 256, 4KiB, or a range 100-1000 (uniform)
     #[arg(long, value_name = "BYTES", default_value = "256", help_heading = "Records and batches")]

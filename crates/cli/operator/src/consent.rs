@@ -22,7 +22,7 @@ impl Consent {
         self.yes
     }
 
-    /// For a change that a released build made without a question. Scripts rely on that, so they get only a warning.
+    /// For a change that destroys no records. A script gets only a warning.
     pub fn ask_on_terminal(&self, client: &Client, preview: &str, deed: &str) -> Result<(), Failure> {
         if self.yes || (io::stdin().is_terminal() && io::stderr().is_terminal()) {
             return self.ask(client, preview, deed);

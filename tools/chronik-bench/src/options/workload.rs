@@ -41,7 +41,7 @@ pub(super) const BUILT_IN: &[(&str, &str)] = from_benches![
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Flags that a workload file must not set. The flags for sweeps and output, and those that choose a cluster, are
 /// refused too.
-const FORBIDDEN_FLAGS: [&str; 4] = ["workload", "print-workload", "delete-topic", "quiet"];
+const FORBIDDEN_FLAGS: [&str; 5] = ["workload", "print-workload", "delete-topic", "yes", "quiet"];
 
 /// A cache of the workload files that were read, by path. A sweep parses the command line again for each run, and a
 /// workload that comes from a pipe can be read only once.

@@ -78,10 +78,9 @@ fn missing_topics(wire: &mut Wire, names: &[String]) -> Result<Vec<String>> {
     Ok(topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect())
 }
 
-/// Warns before `--delete-topic` deletes a topic that already exists, and on a terminal asks for confirmation. Without
-/// a terminal it only warns, so that scripts are not blocked.
+/// Asks before `--delete-topic` deletes a topic that already exists. Without a terminal, that needs `--yes`.
 fn confirm_deletion(existing: &[&String], options: &Options) -> Result<()> {
-    if existing.is_empty() || !options.delete_topic || options.topic == TOPIC_DEFAULT {
+    if existing.is_empty() || !options.delete_topic || options.yes || options.topic == TOPIC_DEFAULT {
         return Ok(());
     }
     let servers = &options.bootstrap_servers;
@@ -90,13 +89,12 @@ fn confirm_deletion(existing: &[&String], options: &Options) -> Result<()> {
             "chronik-bench: topic {name} exists on {servers}, and --delete-topic deletes it with all its records"
         );
     }
-    if io::stdin().is_terminal() && io::stderr().is_terminal() {
-        eprint!("Go ahead? [y/N] ");
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer)?;
-        interrupt::check()?;
-        ensure!(["y", "yes"].contains(&&*answer.trim().to_lowercase()), "nothing was changed");
-    }
+    ensure!(io::stdin().is_terminal(), "nothing was changed: add --yes to go ahead");
+    eprint!("Go ahead? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    interrupt::check()?;
+    ensure!(["y", "yes"].contains(&&*answer.trim().to_lowercase()), "nothing was changed");
     Ok(())
 }
 

@@ -114,7 +114,7 @@ fn a_topic_has_the_settings_of_the_report_or_the_run_is_refused() {
         ("--topic-config retention.ms=5", "has retention.ms=3600000, not 5"),
         ("--replication-factor 3", "has the replication factor 1, not 3"),
     ] {
-        let report = rig.run(&format!("--topic kept --records 10 --delete-topic {flag}")).unwrap_err();
+        let report = rig.run(&format!("--topic kept --records 10 --delete-topic --yes {flag}")).unwrap_err();
         assert!(report.contains(reason), "{report}");
     }
     let compacted = "--topic table --topic-config cleanup.policy=compact --keys 3 --records 10 --delete-topic";
@@ -132,8 +132,9 @@ fn a_topic_has_the_settings_of_the_report_or_the_run_is_refused() {
     kill_process(Pid::from_child(&bench), Signal::INT).unwrap();
     assert_eq!(bench.wait_with_output().unwrap().stdout.lines().count(), 1);
     assert!(std::fs::read_to_string(rig.folder.path().join("page.html")).unwrap().contains("interrupted"));
+    assert!(rig.run("--topic kept --records 10 --delete-topic").unwrap_err().contains("add --yes"));
     assert_eq!(rig.topics(), ["kept"]);
-    rig.run("--topic kept --records 10 --delete-topic").unwrap();
+    rig.run("--topic kept --records 10 --delete-topic --yes").unwrap();
     assert_eq!(rig.deleted_topics(), ["kept"], "only a topic that the run has created is purged");
 }
 

@@ -22,7 +22,7 @@ const ALLOW: i8 = 3;
 
 /// Measures the produce rate with one record in each request, where the cost of authorizing a request matters most.
 pub(crate) fn rate(rig: &mut Rig) -> Result<Turns> {
-    let load = "--topic load-0 --delete-topic --client raw --connections 4 --in-flight 256 --warm-up 500ms";
+    let load = "--topic load-0 --delete-topic --yes --client raw --connections 4 --in-flight 256 --warm-up 500ms";
     let load = format!("{load} --duration {}s", rig.row.seconds);
     let with_acls = rig.running.brokers_of(Side::Chronik)?;
     ensure!(with_acls.load(&load).is_err(), "the producer is allowed without an ACL");

@@ -40,7 +40,7 @@ pub(crate) fn consume(rig: &mut Rig) -> Result<Turns> {
 /// Both are reported, because a broker can improve either one at the cost of the other.
 pub(crate) fn behind(rig: &mut Rig) -> Result<Turns> {
     let steady =
-        format!("--topic steady --delete-topic --message-size 1024 --rate 1000 --duration {}s", rig.row.seconds);
+        format!("--topic steady --delete-topic --yes --message-size 1024 --rate 1000 --duration {}s", rig.row.seconds);
     with_backlog(rig, 2_500_000, |brokers, topic| {
         let produce = || Ok(brokers.load(&steady)?.turn());
         let (produced, passes) = observe_during(produce, |is_producing| {

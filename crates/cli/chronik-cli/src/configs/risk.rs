@@ -9,7 +9,7 @@ const TIERING: &str = "remote.storage.enable";
 pub(super) struct Risk {
     /// Completes "this would ...".
     pub deed: &'static str,
-    /// `false`: a released build made this change without a question, so scripts need no `--yes`.
+    /// Whether the change can destroy records. Other risks do not stop a script that lacks `--yes`.
     pub stops_scripts: bool,
 }
 
@@ -49,11 +49,11 @@ pub(super) fn of(name: &str, old: Option<&str>, new: Option<&str>) -> Option<Ris
         "unclean.leader.election.enable" => {
             stops(leaves("false"), "let a replica lead that lacks acknowledged records, which are then lost")
         }
-        "dir.usage.max.percent" => warns(
+        "dir.usage.max.percent" => stops(
             falls,
             "make a disk above the new limit refuse producers, or lose its oldest records under delete-oldest",
         ),
-        config::topic::loss::NAME => warns(new.is_some() && differs, "give up these offsets if they are damaged"),
+        config::topic::loss::NAME => stops(new.is_some() && differs, "give up these offsets if they are damaged"),
         "producer.id.expiration.ms" => {
             warns(falls, "forget idle producers sooner, whose retries can then be stored twice")
         }
@@ -99,6 +99,7 @@ mod tests {
             (TIERING, None, None, true),
             (TIERING, Some("false"), Some("true"), false),
             ("remote.log.delete.inherited", Some("false"), Some("true"), true),
+            ("log.dir.usage.max.percent", Some("90"), Some("19"), true),
             ("segment.ms", Some("10"), Some("9"), false),
         ] {
             assert_eq!(can_delete(name, old, new), expected, "{name}: {old:?} to {new:?}");
@@ -108,7 +109,6 @@ mod tests {
     #[test]
     fn a_change_that_refuses_clients_asks_but_stops_no_script() {
         for (name, lenient, strict) in [
-            ("log.dir.usage.max.percent", "-1", "10"),
             ("max.message.bytes", "2000", "1000"),
             ("log.message.timestamp.after.max.ms", "2000", "1000"),
             ("max.connections.per.ip", "100", "4"),

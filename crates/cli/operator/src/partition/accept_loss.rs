@@ -62,7 +62,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let offsets = Vec::from_iter(args.offsets.iter().map(show_offsets));
     let preview = Vec::from_iter(partition.damaged.iter().filter(|it| is_named(it)).map(describe)).join("\n");
     let deed = format!("give up the offsets {} of {} for good", offsets.join(","), partition.name());
-    args.consent.ask_on_terminal(client, &preview, &deed)?;
+    args.consent.ask(client, &preview, &deed)?;
     accept(client, &partition, &args.offsets)?;
     let until = Instant::now() + REPAIR_TIME_MAX;
     let still_damaged = loop {
