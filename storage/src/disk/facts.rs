@@ -55,7 +55,7 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")
         .map_err(|error| DiskError::from_io("read", Path::new("/proc/self/mountinfo"), &error))?;
     let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
-    let Some(mount) = Mount::of(&mounts, device, path) else {
+    let Some(mount) = Mount::of(&mounts, device, path).or_else(|| Mount::around(&mounts, path)) else {
         let reason =
             format!("device {}:{} is not in mountinfo: each shard flushes its own journal", device.0, device.1);
         let facts = FsFacts { barrier_holds: false, sync_writes: false, commits_may_be_cheap: false, reason };
@@ -108,6 +108,12 @@ impl Mount {
     fn of(mounts: &str, device: (u32, u32), path: &Path) -> Option<Mount> {
         let mounts = mounts.lines().filter_map(Mount::parse).filter(|mount| mount.device == device);
         mounts.max_by_key(|mount| if path.starts_with(&mount.point) { mount.point.len() } else { 0 })
+    }
+    /// Finds a mount by its path alone: a subvolume of btrfs has a device that mountinfo does not list.
+    fn around(mounts: &str, path: &Path) -> Option<Mount> {
+        let path = path.canonicalize().ok()?;
+        let mounts = mounts.lines().filter_map(Mount::parse).filter(|mount| path.starts_with(&mount.point));
+        mounts.max_by_key(|mount| mount.point.len())
     }
     /// Parses a line such as `27 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,discard` (proc(5)).
     fn parse(line: &str) -> Option<Mount> {
@@ -265,7 +271,7 @@ fn risk(mount: &Mount, options: &str) -> Option<Risk> {
         "tmpfs" | "ramfs" => {
             risk("is memory: a restart of the machine loses all records", "put the data directory on a disk")
         }
-        "overlay" if option("volatile") => risk(
+        "overlay" if option("volatile") || option("fsync=volatile") => risk(
             "is volatile and ignores flushes: a power cut loses acknowledged records",
             "put the data directory on a volume of its own",
         ),

@@ -39,11 +39,7 @@ impl FsFacts {
         let number = fs::metadata(&directory)?.dev();
         let (device, mounts) =
             ((libc::major(number), libc::minor(number)), fs::read_to_string("/proc/self/mountinfo")?);
-        // A subvolume of btrfs has a device that mountinfo does not list.
-        let around = || {
-            let mounts = mounts.lines().filter_map(Mount::parse).filter(|mount| directory.starts_with(&mount.point));
-            mounts.max_by_key(|mount| mount.point.len())
-        };
+        let around = || Mount::around(&mounts, &directory);
         let mount = Mount::of(&mounts, device, &directory).or_else(around).ok_or(ErrorKind::NotFound)?;
         let in_sysfs = write_cache::in_sysfs(device);
         let (has_volatile_cache, has_fua) = write_cache::behind_raid(&in_sysfs)

@@ -75,6 +75,7 @@ fn a_mount_that_risks_records_gets_a_warning_with_the_cause() {
         ("27 1 0:45 / / rw - f2fs /dev/vda rw,fsync_mode=nobarrier", "", "nobarrier"),
         ("27 1 0:45 / / rw - tmpfs tmpfs rw", "", "memory"),
         ("27 1 0:45 / / rw - overlay overlay rw,lowerdir=/a,volatile", "", "volatile"),
+        ("27 1 0:45 / / rw - overlay overlay rw,lowerdir=/a,fsync=volatile", "", "volatile"),
     ] {
         let text = warned(line, more).unwrap_or_default();
         assert!(text.contains(says), "{line}: {text}");
