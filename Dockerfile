@@ -23,8 +23,10 @@ COPY --from=build /source/target/dist/chronik-server /source/target/dist/chronik
 COPY --from=build /source/target/notices /usr/share/doc/chronik/
 COPY LICENSE /usr/share/doc/chronik/
 USER 10001:10001
-# Published ports do not reach the container's loopback interface.
-ENV CHRONIK_DATA_DIR=/var/lib/chronik CHRONIK_BIND_ADDR=0.0.0.0 CHRONIK_ADMIN_BIND_ADDR=0.0.0.0
+# Published ports do not reach the container's loopback interface. A settings file overrides these defaults.
+ENV CHRONIK_FALLBACK_DATA_DIR=/var/lib/chronik \
+    CHRONIK_FALLBACK_BIND_ADDR=0.0.0.0 \
+    CHRONIK_FALLBACK_ADMIN_BIND_ADDR=0.0.0.0
 VOLUME /var/lib/chronik
 # Clients, other brokers, the admin listener.
 EXPOSE 9092 9192 13092

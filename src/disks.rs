@@ -150,6 +150,12 @@ impl Directories {
         self.all[0].data_dir.as_ref().expect("the broker does not start without it")
     }
 
+    /// The time in ms, unless other brokers find it too late.
+    fn wall_ms(&self) -> i64 {
+        let (now, clock) = (self.world.rt.now(), &self.setup.cluster_clock);
+        clock.corrected_ms(now, self.world.rt.wall_ms()).min(clock.reached_ms(now))
+    }
+
     fn get(&self, id: Uuid) -> Option<&Directory> {
         self.all.iter().find(|dir| dir.id() == Some(id))
     }

@@ -29,6 +29,7 @@ use config::{Config, JournalBounds};
 use limits::ShardMemory;
 use mesh::MeshEnds;
 use mesh::admin_link::Link;
+use mesh::cluster_clock::ClusterClock;
 use mesh::copy_links::CopyLinks;
 use mesh::disk_status::DiskStatus;
 use metrics::Metrics;
@@ -60,6 +61,7 @@ pub struct Setup {
     pub large_batches: LargeBatches,
     pub admin: Arc<Link>,
     pub disk_status: Arc<DiskStatus>,
+    pub cluster_clock: Arc<ClusterClock>,
     pub copy_links: Arc<CopyLinks>,
     pub security: Arc<Security>,
 }
@@ -124,6 +126,7 @@ pub fn run(mut config: Config) -> ExitCode {
         config: Arc::new(config),
         admin: Arc::default(),
         disk_status: Arc::default(),
+        cluster_clock: Arc::default(),
         copy_links: Arc::default(),
     };
     // The executors open these listeners later, but their addresses are checked here: a second broker on the same ports would

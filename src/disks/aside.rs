@@ -147,8 +147,8 @@ impl Directories {
                 };
                 let kept = Kept { data_dir: data_dir.clone(), aside, extent: extent.ok().flatten(), redundancy };
                 // A clock that has jumped costs at most a spare copy.
-                let is_old = self.world.rt.wall_ms().abs_diff(kept.aside.at_ms) >= SPARE_KEPT_MS;
-                let is_expired = swept.expiry.note(&expiry, &kept.aside, self.world.rt.now(), self.world.rt.wall_ms());
+                let is_old = self.wall_ms().abs_diff(kept.aside.at_ms) >= SPARE_KEPT_MS;
+                let is_expired = swept.expiry.note(&expiry, &kept.aside, self.world.rt.now(), self.wall_ms());
                 let reason = match redundancy {
                     Redundancy::Worthless(reason) => reason,
                     _ if is_expired => DeleteReason::Unclaimed,

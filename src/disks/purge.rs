@@ -50,7 +50,7 @@ impl Deletions {
 impl Directories {
     pub(crate) async fn purge_regularly(self: Rc<Self>, mesh: Mesh, control: Rc<Control>) {
         let (rt, me) = (&self.world.rt, self.setup.config.process.node_id);
-        let (started, mut known) = (rt.now(), Deletions::at_start(deletions(&self.node.image()), rt.wall_ms()));
+        let (started, mut known) = (rt.now(), Deletions::at_start(deletions(&self.node.image()), self.wall_ms()));
         while !self.setup.stop.is_raised() {
             rt.sleep(limits::DISK_CHECK_INTERVAL).await;
             let (image, now_ms) = (self.node.image(), i64::try_from(rt.now().since(started).as_millis()).unwrap_or(0));

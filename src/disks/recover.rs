@@ -117,7 +117,9 @@ impl Directories {
                 tracing::info!("replayed {bytes} bytes from the shards' journals into their logs");
             }
         }
-        journal::prune_spares(disk, path, self.setup.shards).await?;
+        // The journals of the last run may have records of a topic that was purged since.
+        let has_purged = unknown.iter().any(|(_, disposal)| matches!(disposal, Disposal::Destroy(_)));
+        journal::prune_spares(disk, path, if has_purged { 0 } else { self.setup.shards }).await?;
         for (dir, disposal) in &unknown {
             data_dir.retire_unflushed(&dir.path, *disposal, self.unique()).await?;
         }
@@ -129,6 +131,8 @@ impl Directories {
         tracing::info!("{}", facts.reason);
         if let Some(warning) = disk.fs_warning(path).await? {
             tracing::warn!("{warning}");
+            let dir = self.get(data_dir.identity().directory_id).expect("only listed directories are recovered");
+            dir.metrics.durability_risk.get_or_init(|| warning);
         }
         for damage in loaded.damage.iter().chain(&replayed.damage) {
             tracing::warn!("{damage}");
@@ -141,6 +145,6 @@ impl Directories {
     }
 
     fn unique(&self) -> (i64, u64) {
-        (self.world.rt.wall_ms(), self.world.rt.random_u64())
+        (self.wall_ms(), self.world.rt.random_u64())
     }
 }

@@ -8,6 +8,7 @@
 
 mod admin;
 mod archive;
+mod clocks;
 mod compactions;
 mod group;
 mod load;
@@ -136,6 +137,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         group::form(world, setup, &mut data_dir, &me).await?;
     world.rt.spawn(exit_on_failure(node.clone(), world.rt.clone()));
     world.rt.spawn(forwarding.clone().hold_configured_elections());
+    clocks::serve(&world.rt, &forwarding);
     admin::serve(&world.rt, &setup.admin, &node, &forwarding);
     let identity = data_dir.identity().clone();
     setup.metrics.process.health.set_cluster_id(identity.cluster_id.clone().unwrap_or_default());
@@ -149,6 +151,9 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     let session = Session::begin(&world.rt, node.clone(), forwarding.clone(), me, interval, setup).await?;
     node.on_registered().await;
     assert!(control.set((forwarding.clone(), directories.clone())).is_ok(), "the core starts once");
+    if peer_listener.is_some() {
+        clocks::begin_comparing(&world.rt, setup, &node, &forwarding).await;
+    }
     let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;
     let map = ShardMap::local(&image, BrokerId(identity.node_id), setup.shards);
     readable::serve(&forwarding, mesh.clone(), node.clone(), map);

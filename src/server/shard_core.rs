@@ -99,11 +99,22 @@ impl ShardCore {
 
     async fn begin(&self, start: ShardStart) {
         let World { rt, disk, net, store } = self.world.clone();
-        let Setup { config, metrics, shards, large_batches, security, admin, disk_status, copy_links, stop } =
-            self.setup.clone();
+        let Setup {
+            config,
+            metrics,
+            shards,
+            large_batches,
+            security,
+            admin,
+            disk_status,
+            cluster_clock,
+            copy_links,
+            stop,
+        } = self.setup.clone();
         let mesh = self.mesh.get().expect("calls arrive only over the mesh").clone();
         let metrics = metrics.shard(self.id.0).clone();
-        let host = Host { id: self.id, shards, rt, mesh, config, metrics, disk_status, copy_links, store };
+        let host =
+            Host { id: self.id, shards, rt, mesh, config, metrics, disk_status, cluster_clock, copy_links, store };
         let shard = Shard::start(host.clone(), disk, Dialer { net, tls: self.setup.peer_tls() }, start).await;
         let clients = Clients::start(host, shard.clone(), &self.memory, large_batches, security, admin, stop);
         assert!(self.begun.set(Begun { shard, clients }).is_ok(), "a shard begins once");

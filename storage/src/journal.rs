@@ -22,6 +22,7 @@
 //! ```
 
 mod entry;
+mod erase;
 mod replay;
 mod spare;
 #[cfg(test)]
@@ -79,6 +80,7 @@ struct Half {
     /// Number of the entry at the start of the file; 0 if there is none.
     first_entry_number: u64,
     lease: Lease,
+    traces: erase::Traces,
 }
 
 impl Half {
@@ -129,7 +131,9 @@ impl Journal {
             tracing::debug!("the journal has no reserve for a start on a full disk: {error}");
         }
         let files: [File; 2] = files.try_into().unwrap_or_else(|_| unreachable!("there are two paths"));
-        let halves = files.map(|file| Half { file, end: 0, first_entry_number: 0, lease: Lease(Rc::new(())) });
+        let half =
+            |file| Half { file, end: 0, first_entry_number: 0, lease: Lease(Rc::new(())), traces: erase::Traces::NONE };
+        let halves = files.map(half);
         Journal { halves, current: 0, secret, next_number: 1, file_bytes: bytes, entry_bytes: BLOCK_BYTES }
     }
 
@@ -156,8 +160,11 @@ impl Journal {
         if !entry.lease().is(&self.halves[self.current].lease) {
             self.current = 1 - self.current;
             self.halves[self.current].end = 0;
+            self.halves[self.current].traces.on_new_round();
         }
         let plan = self.put(self.current, entry);
+        let half = &mut self.halves[self.current];
+        half.traces.on_entry(self.next_number - 1, half.end);
         self.entry_bytes = plan.bytes();
         plan
     }

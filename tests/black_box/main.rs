@@ -19,6 +19,7 @@ mod commands;
 mod compaction;
 mod configs;
 mod crash;
+mod erasure;
 mod faults;
 mod groups;
 mod import;

@@ -8,6 +8,7 @@ mod acls;
 mod audit;
 mod certificates;
 mod changes;
+mod defaults;
 mod imported_users;
 mod imports;
 mod kerberos;

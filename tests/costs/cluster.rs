@@ -88,6 +88,7 @@ impl Cluster {
             copy_links: Arc::default(),
             admin: Arc::default(),
             disk_status: Arc::default(),
+            cluster_clock: Arc::default(),
         };
         let mut shards = Vec::new();
         for (core, ends) in mesh::full_mesh(SHARDS).into_iter().enumerate() {

@@ -2,7 +2,8 @@
 //!
 //! *Which core*: metadata.
 //! *Invariants*: raft's state is on disk before `meta.properties` names the cluster. A directory that names a cluster
-//! but has no raft state has lost it, and joins again only with `--replace`. `--bootstrap` has an effect only if the
+//! but has no raft state has lost it, and joins again only with `--replace`, or if the cluster has told it to.
+//! `--bootstrap` has an effect only if the
 //! directory has neither a cluster's name nor raft state.
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use cluster::archive::Archive;
 use cluster::node::{Node, NodeOptions};
 use cluster::peer::Local;
 use cluster::quorum::{Admission, Bootstrap, Control, Discovery, InitialConfig, Peers, Place, Transport};
-use cluster::raft_log::{self, OpenError, open};
+use cluster::raft_log::{self, OpenError, open, origin};
 use config::cluster::ClusterConfig;
 use metadata::controller::{Applicant, BrokerRegistration};
 use metadata::image::{Member, PeerAddress};
@@ -45,6 +46,7 @@ pub(super) async fn form(
 ) -> Result<Group, String> {
     let (process, dir) = (&setup.config.process, data_dir.path().join("metadata"));
     let cluster = process.cluster.as_ref();
+    let was_replaced = cluster.is_some() && origin::discard_if_replaced(&world.disk, &dir).await.map_err(text)?;
     let has_state = open::has_state(&world.disk, &dir).await.map_err(text)?;
     // A new directory has nothing to go back to.
     let holds_upgrade = process.hold_upgrade && has_state;
@@ -66,12 +68,15 @@ pub(super) async fn form(
     let initial = match has_state {
         true => stored_config(&bootstrap, data_dir, cluster).await?,
         false => {
-            let Place { initial, raft_id } = find_place(&bootstrap, data_dir, cluster, me).await?;
+            let Place { initial, raft_id } = find_place(&bootstrap, data_dir, cluster, me, was_replaced).await?;
             let identity = raft_identity(&initial, me);
             let join = async || open::join(&world.disk, &dir, &identity, raft_id, &initial.members()).await;
             shortage::wait_out(&world.rt, "waiting to write the metadata", OpenError::is_shortage, join)
                 .await
                 .map_err(text)?;
+            if was_replaced {
+                origin::on_joined_anew(&world.disk, &dir).await.map_err(text)?;
+            }
             initial
         }
     };
@@ -147,10 +152,11 @@ async fn find_place(
     data_dir: &DataDir,
     cluster: Option<&ClusterConfig>,
     me: &BrokerRegistration,
+    was_replaced: bool,
 ) -> Result<Place, String> {
     let (earlier, replaces) = (&data_dir.identity().cluster_id, cluster.is_some_and(|cluster| cluster.replace));
     match (earlier, bootstrap.initial_config()) {
-        (Some(cluster_id), _) if !replaces => {
+        (Some(cluster_id), _) if !replaces && !was_replaced => {
             let join = if cluster.is_some() { ", start with --replace to get it from the other brokers" } else { "" };
             return Err(format!(
                 "{} belongs to cluster {cluster_id}, but its metadata is missing: restore it{join}, or begin with an \

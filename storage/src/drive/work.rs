@@ -21,7 +21,7 @@ pub enum Work {
     Backlog,
     /// Reading closed segments for the store of tiered topics.
     Upload,
-    /// Filling a new journal with zeros.
+    /// Filling a journal with zeros.
     NewJournal,
     /// Saving a log's producers and leader epochs.
     Save,

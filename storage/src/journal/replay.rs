@@ -1,5 +1,5 @@
 //! Replay after a crash: copies data from the previous run's journals to the segments that lack it, then makes spares
-//! of their files.
+//! of their files, unless they have records of a partition that is gone.
 //!
 //! *Which core*: the executor that starts the process, before any log is opened.
 //! *Invariants*: replayed data is durable before a journal is given up. An interrupted replay begins again.
@@ -9,7 +9,7 @@
 //! A starting broker frees the journals' reserve before the replay. If the disk is still too full, the start fails
 //! and asks for space, but no record is lost.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -87,16 +87,21 @@ pub async fn replay(
     let names = entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name);
     let names: Vec<String> = names.filter(|name| shard_of(name).is_some()).collect();
     let shards: BTreeSet<&str> = names.iter().filter_map(|name| shard_of(name)).collect();
+    let has_deleted_records = Cell::new(false);
     let replays = shards.into_iter().map(|shard| {
         let of_shard = names.iter().filter(|name| shard_of(name) == Some(shard));
-        replay_shard(disk, of_shard.map(|name| dir.join(name)).collect(), homes, &logs)
+        replay_shard(disk, of_shard.map(|name| dir.join(name)).collect(), homes, &logs, &has_deleted_records)
     });
     let written: Vec<u64> = stream::iter(replays).buffer_unordered(JOURNALS_AT_ONCE).try_collect().await?;
     reuse::cut_all(disk, &data_dir.join("partitions"), &logs.into_inner()).await?;
     if !names.is_empty() {
         disk.rename(&dir, &replayed).await?;
         disk.sync_dir(data_dir).await?;
-        match spare::move_replayed_to_spares(disk, &replayed, &dir).await {
+        let kept = match has_deleted_records.get() {
+            true => Ok(()),
+            false => spare::move_replayed_to_spares(disk, &replayed, &dir).await,
+        };
+        match kept {
             Err(error) if !error.is_shortage() => return Err(error.into()),
             // The moves of the spare files out of `replayed` must be durable before a journal writes to those files.
             // Otherwise a crash could move them back, and the next start would delete them with this directory.
@@ -119,6 +124,7 @@ async fn replay_shard(
     paths: Vec<PathBuf>,
     homes: &BTreeMap<PartitionId, PathBuf>,
     logs: &RefCell<BTreeMap<&Path, Durable>>,
+    has_deleted_records: &Cell<bool>,
 ) -> Result<u64, ReplayError> {
     let mut files = Vec::new();
     for path in &paths {
@@ -130,6 +136,7 @@ async fn replay_shard(
     for (segment, piece) in files.iter().flat_map(Contents::pieces) {
         by_segment.entry(segment).or_default().push(piece);
     }
+    has_deleted_records.update(|has| has || by_segment.keys().any(|(partition, _)| !homes.contains_key(partition)));
     let is_tight = disk.space(&paths[0]).await?.free_bytes < TIGHT_BYTES;
     let replay_all = |at_once| {
         let replayed = by_segment.iter().filter_map(|((partition, segment), pieces)| {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use model::injected::LogFaults;
 
+use super::erase::Traces;
 use super::{ENTRY_BYTES_MAX, FREE_SPACE_DIVISOR, Journal, dir_of, file_paths};
 use crate::disk::{BLOCK_BYTES, Disk, DiskError, File, OpenMode};
 
@@ -51,7 +52,9 @@ impl Journal {
         if !injected.reuse_journal_early.is_on() {
             disk.sync_dir(&dir).await?;
         }
-        Ok(Some(Journal::of_files(disk, data_dir, shard, files, bytes, secret).await))
+        let mut journal = Journal::of_files(disk, data_dir, shard, files, bytes, secret).await;
+        journal.halves.iter_mut().for_each(|half| half.traces = Traces::of_earlier_run(bytes));
+        Ok(Some(journal))
     }
 
     /// Renames the journal's two files to spares, which the next run of the broker reuses. The journal must be unused
@@ -62,6 +65,18 @@ impl Journal {
             rename_to_spare(disk, half.file.path(), &dir_of(data_dir)).await?;
         }
         Ok(())
+    }
+
+    /// Removes the files of a journal that is unused or cleared. They become spares first, because a replay takes half
+    /// a journal for a damaged one.
+    pub async fn remove(self, disk: &Disk, data_dir: &Path, shard: u32) -> Result<(), DiskError> {
+        self.into_spares(disk, data_dir).await?;
+        let dir = dir_of(data_dir);
+        disk.sync_dir(&dir).await?;
+        for half in 0..2 {
+            disk.remove_if_there(&spare_path(&dir, (shard, half))).await?;
+        }
+        disk.sync_dir(&dir).await
     }
 }
 

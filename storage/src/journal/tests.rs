@@ -1,5 +1,6 @@
 //! A journal on a simulated disk, and the segments that its entries belong to.
 
+mod erasure;
 mod spares;
 
 use std::collections::BTreeMap;

@@ -124,7 +124,12 @@ fn an_unclean_election_does_not_let_an_empty_disk_replace_the_records_of_another
     assert!(cluster[second].stop(LIMIT).success());
     cluster.produce(first, "pair", 0, -1, b"lost");
     cluster.wipe(first);
-    cluster.launch(&[second, first]);
+    cluster.launch(&[second]);
+    cluster.launch_only(&[first]);
+    cluster[first].await_logged("has the only complete copy");
+    cluster[first].kill();
+    cluster[first].options.arguments.push("--replace".into());
+    cluster.launch(&[first]);
     let unclean = requests::elect_unclean_leaders();
     cluster[second].connect().ask(&unclean.with_timeout_ms(25_000), 2);
     cluster.await_in_sync(&NODES);

@@ -123,6 +123,7 @@ fn lose_the_coordinator(it: &Operator, cluster: &mut Cluster) {
     let hanging = "--hanging --older-than 0";
     it.ends(&format!("transaction list {hanging}"), 0, "no hanging");
     cluster.wipe(3);
+    cluster[3].options.arguments.push("--replace".into());
     cluster.launch(&[3]);
     it.shows(&format!("transaction list {hanging} --timeout 1"), 1, "nobody knows");
     it.confirms("partition elect --all --unclean", "__transaction_state-0");

@@ -82,7 +82,9 @@ impl Prometheus {
         for rule in response["data"]["groups"][0]["rules"].as_array().expect("the rules are loaded") {
             assert!(rule["health"] != "err" && !rule.to_string().contains("error expanding template"), "{rule}");
             let (name, state) = (rule["name"].as_str().expect("a label"), rule["state"].as_str().expect("a label"));
-            if state != "inactive" && !OF_THE_MACHINE.contains(&name) {
+            // The tests may run on a file system that is not durable.
+            let is_of_cluster = |alert: &Value| alert["labels"]["kind"] != "not-durable";
+            if rule["alerts"].as_array().into_iter().flatten().any(is_of_cluster) && !OF_THE_MACHINE.contains(&name) {
                 active.insert(format!("{name} {state}"));
             }
         }

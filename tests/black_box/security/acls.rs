@@ -231,8 +231,8 @@ fn only_those_who_may_describe_the_cluster_learn_its_busiest_users() {
         let answer = alice.ask(&request, 1).unknown_tagged_fields.remove(&LOAD_TAG)?;
         String::from_utf8_lossy(&answer).contains(r#""user":"alice""#).then_some(())
     });
-    let page = broker.admin_get("/?view=top").expect("it needs no password");
-    assert!(page.contains("black-box") && !page.contains("alice"), "{page}");
+    let page = broker.admin_get("/?view=top").expect("it answers");
+    assert!(page.starts_with("HTTP/1.1 401") && !page.contains("alice"), "{page}");
 }
 
 #[test]

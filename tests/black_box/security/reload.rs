@@ -58,7 +58,7 @@ fn certificates_and_users_are_reloaded_and_unusable_files_are_not() {
     assert!(broker.metric("chronik_certificate_expiry_seconds{store=\"listener HALF\"}") > Some(0.0));
 
     assert!(open.is_served_with(files, "old"), "an open connection stays");
-    assert_eq!(bob.create_topic("still", 1, 1).error_code, 0, "so does the session of a removed user");
+    assert!(bob.is_closed(), "that of a removed user does not");
 }
 
 fn start() -> Secured {

@@ -100,6 +100,12 @@ impl Broker {
         self.options.data_dir.clone().unwrap_or_else(|| self.home.path().join("data"))
     }
 
+    /// The paths of the files in the data directory that contain this text.
+    pub(crate) fn files_with(&self, text: &str) -> Vec<String> {
+        let found = Command::new("grep").args(["-rlaF", text]).arg(self.data_dir()).output().expect("grep starts");
+        String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect()
+    }
+
     pub(crate) fn partition_dir(&self, topic: &str, partition: i32) -> PathBuf {
         self.data_dir().join("partitions").join(format!("{topic}-{partition}"))
     }

@@ -27,7 +27,7 @@ fn accept_loss_of_second_upload(broker: &Broker) {
     assert!(!chronik("health").status.success());
     assert_eq!(manual.json("health")["lost_offsets"], 1);
     assert!(chronik("accept-loss t-0 10-20").stderr.contains("no broker reports all"));
-    let accepted = chronik("accept-loss t-0 10-19");
+    let accepted = chronik("accept-loss t-0 10-19 --yes");
     assert!(accepted.status.success(), "{}{}", accepted.stdout, accepted.stderr);
     eventually(LIMIT, "the cluster is healthy", || chronik("health").status.success().then_some(()));
 }

@@ -295,6 +295,11 @@ impl Client {
         self.pause(200).await;
     }
 
+    /// Whether a producer repeats its batches on the same connection, as real ones do if the leader has not changed.
+    fn retries_in_place(&self, error_code: i16) -> bool {
+        error_code == kafka_protocol::ResponseError::NotLeaderOrFollower.code() && self.random(2) == 0
+    }
+
     /// Waits while the brokers are to be left idle. Returns whether the last read is due.
     async fn await_turn(&self) -> bool {
         while self.status.phase() == Phase::Idle {

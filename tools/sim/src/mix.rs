@@ -268,6 +268,10 @@ impl Mix {
                 5..7 => Some(Slip::NetworkGap),
                 7..9 => Some(Slip::Overload),
                 9..12 => Some(Slip::DiskPause),
+                12..14 => Some(Slip::WrongClock),
+                14 => Some(Slip::EmptyMount),
+                15 => Some(Slip::CutOffLeader),
+                16..18 => Some(Slip::PlannedMoves),
                 _ => None,
             };
             mix.slips.splice(..0, slip.filter(|_| constraints.slips.is_empty()));
@@ -313,6 +317,11 @@ impl Mix {
             mix.set("replica.lag.slow.ms", "20");
         }
         mix
+    }
+
+    /// Some checkers need every entry of the metadata log, so their mixes have none.
+    pub(crate) fn has_snapshots(&self) -> bool {
+        self.settings.iter().any(|(name, _)| *name == SNAPSHOT_ENTRIES)
     }
 
     fn draw_compression(&mut self, dice: &mut SmallRng) {

@@ -11,7 +11,9 @@ mod disks;
 pub(crate) mod failover;
 mod firewall;
 mod full_disks;
+mod handover;
 mod lossy_queue;
+mod one_machine;
 mod own_topic;
 mod rehearsal;
 mod sick;
@@ -75,12 +77,29 @@ pub(crate) enum Slip {
     Overload,
     /// All disks complete nothing for some seconds.
     DiskPause,
+    /// A broker restarts with a clock that is days ahead or behind.
+    WrongClock,
+    /// A broker with the only replica of a partition starts without its drives.
+    EmptyMount,
+    /// A leader loses all other brokers, and its producer asks only for its own acknowledgement.
+    CutOffLeader,
+    /// A leadership is moved again and again under a producer without idempotence.
+    PlannedMoves,
 }
 
 impl Slip {
     /// These need no careless operator, so other runs of a cluster have them too.
-    pub(crate) const ORDINARY: [Slip; 5] =
-        [Slip::SickBrokers, Slip::FlappingLink, Slip::NetworkGap, Slip::Overload, Slip::DiskPause];
+    pub(crate) const ORDINARY: [Slip; 9] = [
+        Slip::SickBrokers,
+        Slip::FlappingLink,
+        Slip::NetworkGap,
+        Slip::Overload,
+        Slip::DiskPause,
+        Slip::WrongClock,
+        Slip::EmptyMount,
+        Slip::CutOffLeader,
+        Slip::PlannedMoves,
+    ];
 
     pub(crate) fn needs(self) -> Option<Feature> {
         match self {
@@ -155,6 +174,10 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             Slip::NetworkGap => operator.blink()?,
             Slip::Overload => operator.overload_disks()?,
             Slip::DiskPause => operator.pause_disks()?,
+            Slip::WrongClock => operator.set_wrong_clock()?,
+            Slip::EmptyMount => operator.start_without_drives()?,
+            Slip::CutOffLeader => operator.cut_off_leader()?,
+            Slip::PlannedMoves => operator.move_leader()?,
         }
         if operator.run.audit.is_forked() {
             return Ok(());

@@ -127,6 +127,7 @@ impl Broker {
                 large_batches: LargeBatches::new(u64::MAX, shards),
                 admin: Arc::default(),
                 disk_status: Arc::default(),
+                cluster_clock: Arc::default(),
                 copy_links: Arc::default(),
                 security,
             };
@@ -186,6 +187,8 @@ impl Broker {
                 given("advertised.listeners", &listeners(&host)),
                 given("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
                 given("super.users", "User:ANONYMOUS"),
+                // The simulated network has no TLS.
+                given("peer.tls", "off"),
             ]);
         } else {
             flags.extend([given("bind-addr", "0.0.0.0"), given("advertised-addr", &host)]);

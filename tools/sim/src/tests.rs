@@ -16,6 +16,7 @@ mod queues;
 mod repair;
 mod replication;
 mod request_memory;
+mod safety;
 mod sick_brokers;
 mod sites;
 mod slow_followers;

@@ -303,6 +303,11 @@ impl World {
         self.was_wall_clock_set = true;
     }
 
+    /// Sets how far the wall clock of a machine is ahead of the others, until its process ends.
+    pub(crate) fn set_clock_error(&self, id: MachineId, error_ms: i64) {
+        self.executors(id).iter().for_each(|executor| self.runtime.set_clock_error(*executor, error_ms));
+    }
+
     pub(crate) fn was_wall_clock_set(&self) -> bool {
         self.was_wall_clock_set
     }

@@ -26,7 +26,7 @@ pub fn is_key(text: &str) -> bool {
     text.contains("PRIVATE KEY-----") || starts.any(|at| is_encoded(&text[at..]))
 }
 
-/// Whether the text is a key, or has a password: in a URL, or as in settings and in JAAS.
+/// Whether the text is a key, or has a password: in a URL, or as in settings and in JAAS. A URL's query may be one too.
 pub fn has_secret(text: &str) -> bool {
     let lower = text.to_ascii_lowercase();
     let is_assigned =
@@ -35,7 +35,7 @@ pub fn has_secret(text: &str) -> bool {
     is_key(text)
         || ["password", "secret", "token"].into_iter().any(is_assigned)
         || lower.contains("loginmodule ")
-        || lower.split("://").skip(1).any(has_login)
+        || lower.split("://").skip(1).any(|rest| has_login(rest) || rest.contains('?'))
 }
 
 /// Whether the text is rather lines of `name:password` than the path of a file with them.
@@ -56,7 +56,12 @@ mod tests {
     fn secrets_are_told_from_ordinary_values() {
         let encoded = ["MIGH", "/etc/chronik/MIIE", "/etc//u3+7Q", "LS0tLS1", "Bearer eyJh.e-", "file:eyJh."];
         encoded.iter().for_each(|start| assert!(is_key(&format!("{start}{}", "aB3".repeat(20))), "{start}"));
-        for text in ["-----BEGIN EC PRIVATE KEY-----\\nMH", "\"ssl.key.password\" = 'a'", "s3://id:a/b@bucket"] {
+        for text in [
+            "-----BEGIN EC PRIVATE KEY-----\\nMH",
+            "\"ssl.key.password\" = 'a'",
+            "s3://id:a/b@bucket",
+            "https://a/?k=b",
+        ] {
             assert_eq!(shown(Path::new(text)), HIDDEN);
         }
         let long = format!("/mnt/MIGRATION/{}", "kafka-data/".repeat(9));

@@ -84,7 +84,7 @@ kinds! {
         "The brokers run different builds.",
         "Finish the upgrade.";
     SettingsDiffer = "settings-differ", Warning, ADVISES,
-        "Brokers differ in a setting that deletes records.",
+        "Brokers differ in a setting that deletes records, or in having an authorizer.",
         "Give all brokers the same value, or set one for all with `chronik config set`.";
     MetadataDiffers = "metadata-differs", Critical, FAILS,
         "The metadata of two brokers has diverged.",
@@ -94,6 +94,9 @@ kinds! {
         "A clone of a broker started in the last ten minutes.",
         "The log has the address of the later process. Before you empty a directory, see \
          docs/operate/rare-cases.md#a-clone-of-a-broker.";
+    ClockWrong = "clock-wrong", Warning, ADVISES,
+        "A broker's clock differs from the others' by more than ten seconds.",
+        "It deletes nothing early, but may misjudge certificates and tokens. Check `timedatectl` on its machine.";
 
     VotersMissing = "voters-missing", Warning, FAILS,
         "Only some of the voters vote.",
@@ -133,6 +136,9 @@ kinds! {
         "A replica is not in sync.",
         "That alone stops no client. Do not stop another broker until it has caught up. If its broker runs, check the \
          disk, the network and the throttles.";
+    SingleReplicas = "single-replicas", Warning, ADVISES,
+        "Topics have one replica, although new ones get more.",
+        "The loss of one disk loses their records. Add replicas with `chronik partition replicate`.";
     MinIsrHigh = "min-isr-high", Notice, ADVISES,
         "A `min.insync.replicas` above 2 leaves a topic no replica to spare.",
         "The topic refuses writes with acks=-1 whenever one of its brokers stops. Lower the value with `chronik topic \
@@ -196,6 +202,9 @@ kinds! {
         "A disk is 90 % full, or deletes records at its limit.",
         "Delete and purge topics, shorten retention, move replicas, or add space; see \
          docs/operate/storage.md#a-full-disk.";
+    NotDurable = "not-durable", Warning, ADVISES,
+        "A file system may lose flushed records in a power cut.",
+        "Acknowledged records are not safe there; see docs/reference/guarantees.md#file-systems.";
     DiskSlow = "disk-slow", Warning, ADVISES,
         "A disk takes over 100 ms for a flush.",
         "Producers with acks=-1 wait for it, and may be offering more than it can write. Otherwise throttle moves, and \

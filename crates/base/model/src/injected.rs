@@ -194,8 +194,14 @@ pub struct InjectedFaults {
     pub ignore_require_stable: Fault,
     /// A leader appends the batch of a producer that it does not know, although the batch before it was refused.
     pub append_overtaking_batches: Fault,
-    /// The same, but only if the earlier batch had a wrong CRC that its connection has not noticed.
-    pub overtake_corrupt_batches: Fault,
+    /// A broker stamps and expires by its own clock, whatever the others say.
+    pub trust_own_clock: Fault,
+    /// An empty directory replaces one with the only copy of a partition.
+    pub admit_empty_directory: Fault,
+    /// A leader without a controller confirms acks=1 by its own flush.
+    pub confirm_when_cut_off: Fault,
+    /// A leader that is replaced refuses its waiting produces, without asking its successor.
+    pub refuse_at_handover: Fault,
     /// A leader appends an import at its log end, whichever end the sender expects.
     pub import_anywhere: Fault,
     /// Only the handler of a produce request checks whether the topic is importing; the leader does not.

@@ -88,6 +88,8 @@ struct Executor {
     /// Nothing runs on this executor before this time, as if the kernel had descheduled its thread.
     stalled_until_ns: u64,
     sleep_count: u64,
+    /// How far its wall clock is ahead of the world's.
+    clock_error_ms: i64,
 }
 
 impl SimRuntime {
@@ -110,7 +112,13 @@ impl SimRuntime {
     pub fn new_executor(&self, name: &str) -> (SimExecutor, Rt) {
         let mut state = self.world.state.borrow_mut();
         let executor = SimExecutor(state.executors.len());
-        state.executors.push(Executor { name: name.into(), alive: true, stalled_until_ns: 0, sleep_count: 0 });
+        state.executors.push(Executor {
+            name: name.into(),
+            alive: true,
+            stalled_until_ns: 0,
+            sleep_count: 0,
+            clock_error_ms: 0,
+        });
         self.world.ready.add_executor();
         (executor, Rt::Sim(SimRt { world: self.world.clone(), executor }))
     }
@@ -236,6 +244,11 @@ impl SimRuntime {
         self.world.state.borrow().now_ns
     }
 
+    /// Sets how far one executor's wall clock is ahead of all others.
+    pub fn set_clock_error(&self, executor: SimExecutor, error_ms: i64) {
+        self.world.state.borrow_mut().executors[executor.0].clock_error_ms = error_ms;
+    }
+
     /// Moves the wall clock by `by_ms`, which may be negative.
     pub fn jump_wall_clock(&self, by_ms: i64) {
         self.world.state.borrow_mut().wall_offset_ms += by_ms;
@@ -263,7 +276,8 @@ impl SimRt {
 
     pub(super) fn wall_ms(&self) -> i64 {
         let state = self.world.state.borrow();
-        state.wall_offset_ms + i64::try_from(state.now_ns / 1_000_000).unwrap_or(i64::MAX / 2)
+        let offset_ms = state.wall_offset_ms + state.executors[self.executor.0].clock_error_ms;
+        offset_ms + i64::try_from(state.now_ns / 1_000_000).unwrap_or(i64::MAX / 2)
     }
 
     pub(super) fn random_u64(&self) -> u64 {

@@ -29,7 +29,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use axum::extract::{RawQuery, State};
+use crate::guard::Shown;
+use axum::extract::{Extension, RawQuery, State};
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse};
 use axum::routing::get;
@@ -184,7 +185,7 @@ pub fn start(
     });
     let (local_addr, listener) = bound.map_err(|error| AdminError::Bind { address, error })?;
     let has_tls = security.admin_tls.is_some();
-    match (local_addr.ip().is_loopback(), config.security.admin_asks_password, has_tls) {
+    match (local_addr.ip().is_loopback(), config.security.admin_hides_names(None), has_tls) {
         (true, ..) | (false, true, true) => {}
         (false, false, _) => tracing::info!(
             %local_addr,
@@ -303,7 +304,7 @@ async fn status(State(shared): State<Arc<Shared>>, RawQuery(query): RawQuery) ->
     (headers, Html(page::status(&shared, &query.unwrap_or_default()).await))
 }
 
-async fn metrics(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
+async fn metrics(State(shared): State<Arc<Shared>>, Extension(shown): Extension<Shown>) -> impl IntoResponse {
     let troubles = page::local_troubles(&shared);
     let counts = KINDS.iter().map(|(kind, severity, _)| {
         (*kind, severity.name(), troubles.iter().filter(|trouble| trouble.kind == *kind).count())
@@ -314,7 +315,7 @@ async fn metrics(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     renderer.groups = groups;
     renderer.links = links;
     renderer.troubles = counts.collect();
-    let text = renderer.render();
+    let text = if shown == Shown::NoNames { renderer.render_without_names() } else { renderer.render() };
     let bytes = u32::try_from(text.len()).unwrap_or(u32::MAX);
     let Ok(held) = shared.unsent_bytes.clone().try_acquire_many_owned(bytes) else {
         return Err((StatusCode::SERVICE_UNAVAILABLE, "other clients have not read their metrics yet: try again\n"));
@@ -329,7 +330,7 @@ async fn ready(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
 }
 
 /// Can this broker be stopped without losing the controller, or making any partition refuse writes with acks=-1?
-async fn stoppable(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
+async fn stoppable(State(shared): State<Arc<Shared>>, Extension(shown): Extension<Shown>) -> impl IntoResponse {
     let Some(image) = shared.image() else {
         return (StatusCode::SERVICE_UNAVAILABLE, "the broker does not know its cluster yet\n".to_owned());
     };
@@ -340,6 +341,9 @@ async fn stoppable(State(shared): State<Arc<Shared>>) -> impl IntoResponse {
     let obstacles = stoppable::obstacles(&image, me, &Running::of(&shared.config, &image, me).broker());
     if obstacles.is_empty() {
         return (StatusCode::OK, "stoppable\n".to_owned());
+    }
+    if shown == Shown::NoNames {
+        return (StatusCode::SERVICE_UNAVAILABLE, "not stoppable; with a login, this route says why\n".to_owned());
     }
     let mut text: String = obstacles.iter().take(OBSTACLES_NAMED_MAX).map(|line| format!("{line}\n")).collect();
     if obstacles.len() > OBSTACLES_NAMED_MAX {

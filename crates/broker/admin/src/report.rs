@@ -13,7 +13,7 @@ mod queues;
 pub(super) mod rates;
 mod tiers;
 pub(super) mod transactions;
-mod troubles;
+pub(crate) mod troubles;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -76,7 +76,7 @@ pub(super) async fn serve<R: Authorize>(
     if is_large {
         context.broker.rt.yield_if_needed().await;
     }
-    if !context.broker.security.watches_requests() {
+    if !context.broker.watches_requests() {
         return Ok(handler(context, request).await);
     }
     // Boxed, so that the futures of a broker without ACLs have no room for rules.
@@ -236,7 +236,7 @@ impl<'a> Access<'a> {
         found: Option<&Arc<Topic>>,
     ) -> Result<(), ResponseError> {
         let is_allowed = match (found, key) {
-            _ if !self.0.broker.security.watches_requests() => true,
+            _ if !self.0.broker.watches_requests() => true,
             (Some(found), _) => self.permits_on_known(image, operation, topic(&found.name), (&found.name, found.id)),
             (None, TopicKey::Name(name)) => self.permits(operation, topic(&String::from_utf8_lossy(name))),
             (None, TopicKey::PublicId(_)) => true,
@@ -246,7 +246,7 @@ impl<'a> Access<'a> {
 
     /// Decides again for a share fetch that has waited.
     pub(super) fn still_reads_group(self, id: &str) -> bool {
-        !self.0.broker.security.watches_requests() || self.sees(Operation::Read, group(id))
+        !self.0.broker.watches_requests() || self.sees(Operation::Read, group(id))
     }
 
     /// Whether the client may create the topic `name`. The Metadata handler checks this again before it creates a
@@ -257,13 +257,13 @@ impl<'a> Access<'a> {
 
     /// Whether the client may import into any topic that it may write to.
     pub(super) fn may_import(self) -> bool {
-        !self.0.broker.security.watches_requests() || self.sees(IMPORTING, THE_CLUSTER)
+        !self.0.broker.watches_requests() || self.sees(IMPORTING, THE_CLUSTER)
     }
 
     /// An import forges producers and markers, so it needs more than the right to write. `id` is `None` if there is no
     /// such topic.
     pub(super) fn import(self, name: &str, id: Option<TopicId>) -> Result<(), ResponseError> {
-        if !self.0.broker.security.watches_requests() {
+        if !self.0.broker.watches_requests() {
             return Ok(());
         }
         if !self.permits(Operation::Write, topic(name)) {

@@ -116,19 +116,31 @@ impl Broker {
     pub(crate) fn redirects_until(&self) -> Option<Monotonic> {
         if self.is_outdated() {
             return Some(Monotonic(u64::MAX));
-        } else if !self.shard.cx.view.health.get().others_may_elect {
+        } else if !self.shard.cx.view.health().others_may_elect {
             return None;
         }
-        // The controller fences this broker after one session timeout. The extra half timeout covers the case where the
-        // controller was also cut off and had to be replaced first.
-        let time = Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2;
-        self.shard.cx.view.controller_lost_for(time).map(|since| since.after(limits::REDIRECT_TIME))
+        let cx = &self.shard.cx;
+        cx.view.controller_lost_for(cx.replaced_after()).map(|since| since.after(limits::REDIRECT_TIME))
+    }
+
+    /// Whether requests must pass their rules at all.
+    #[inline]
+    pub(crate) fn watches_requests(&self) -> bool {
+        self.security.watches_requests(&self.shard.cx.view.borrow_image())
     }
 
     /// Whether the controller has newer metadata, which does not arrive here. It may name other leaders.
-    #[inline]
     pub(crate) fn is_outdated(&self) -> bool {
-        self.shard.cx.view.health.get().is_outdated
+        self.shard.cx.view.health().is_outdated || self.shard.cx.view.has_lost_metadata_core()
+    }
+
+    /// Whether other brokers may lead this one's partitions without its knowledge.
+    #[inline]
+    pub(crate) fn may_be_replaced(&self, now: Monotonic) -> bool {
+        let cx = &self.shard.cx;
+        let (health, heeds_controller) = (cx.view.health(), !self.config.injected.confirm_when_cut_off.is_on());
+        let is_cut_off = || health.others_may_elect && cx.view.controller_lost_for(cx.replaced_after()).is_some();
+        health.is_outdated || cx.view.is_lease_over(now) || heeds_controller && is_cut_off()
     }
 
     /// Whether no other site can take the partition over, and this site seems to be whole. Its leader then goes on while

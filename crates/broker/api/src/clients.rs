@@ -130,7 +130,7 @@ async fn redirect_clients(broker: Rc<Broker>, connections: Rc<Connections>, stop
 }
 
 /// Closes connections that have been idle for too long, including those whose client has sent a partial request or has
-/// stopped reading. Also reports the memory that requests hold.
+/// stopped reading, and those of deleted users. Also reports the memory that requests hold.
 async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
     let idle_max = u64::try_from(broker.config.broker.connections_max_idle_ms).map(Duration::from_millis);
     let shown_every = limits::HOUSEKEEPING_INTERVAL;
@@ -139,6 +139,9 @@ async fn sweep(broker: Rc<Broker>, connections: Rc<Connections>) {
         broker.rt.sleep(pause).await;
         connections.show_memory(&broker.metrics);
         broker.memory.show(&broker.metrics);
+        if broker.config.process.listeners.iter().any(|listener| listener.sasl.is_some()) {
+            connections.end_of_deleted_users(&broker);
+        }
         let Ok(idle_max) = idle_max else { continue };
         let ended = connections.end_idle(&broker, broker.rt.now().before(idle_max));
         broker.metrics.connections_idle_ended(ended);

@@ -159,6 +159,16 @@ impl Connections {
         idle.map(|(_, connection)| connection.close(broker, &CloseCause::Idle)).count()
     }
 
+    pub(crate) fn end_of_deleted_users(&self, broker: &Broker) {
+        let image = broker.image();
+        let is_deleted = |user: &str| !broker.security.has_password(&image, user);
+        for (_, connection) in self.open.borrow().iter() {
+            if connection.session.login.is_granted_by_password() && connection.session.user().is_some_and(is_deleted) {
+                connection.close(broker, &Close::UserDeleted.into());
+            }
+        }
+    }
+
     /// Closes connections that are slow to log in, to make room for new ones. Returns the number closed.
     pub(crate) fn close_slow_logins(&self, broker: &Broker, reached_limit: MakeRoom) -> usize {
         self.newcomers.close_slow_logins(broker, reached_limit)

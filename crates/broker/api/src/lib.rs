@@ -323,6 +323,8 @@ pub(crate) enum Close {
     LoginFailed,
     #[error("its login has expired, and was not renewed (connections.max.reauth.ms, or the life of its token)")]
     LoginExpired,
+    #[error("its user was deleted")]
+    UserDeleted,
     #[error("too many logins wait")]
     TooManyLogins,
     /// A bug: our own codec cannot write a response.

@@ -20,7 +20,7 @@ use crate::access::login::Login;
 use crate::broker::Broker;
 use crate::records::fetch::ConnectionFetchSessions;
 use crate::records::fetch::streak::FetchStreak;
-use crate::records::produce::RecentProduces;
+use crate::records::produce::RefusedBatches;
 use crate::records::share;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
@@ -48,7 +48,7 @@ pub(crate) struct Session {
     produces_remotely: Cell<bool>,
     /// When it last produced to a topic that does not exist.
     missed_topic_at: Cell<Option<Monotonic>>,
-    pub(super) recent_produces: RecentProduces,
+    pub(super) refused_batches: RefusedBatches,
     /// When the connection last made progress. `connections.max.idle.ms` counts from then.
     last_progress: Cell<Monotonic>,
 }
@@ -63,7 +63,7 @@ pub(crate) struct Carried {
     usage: ConnectionUsage,
     affinity: Affinity,
     id: OnceCell<Box<str>>,
-    recent_produces: RecentProduces,
+    refused_batches: RefusedBatches,
 }
 
 impl Session {
@@ -72,7 +72,7 @@ impl Session {
     }
 
     pub(crate) fn resume(listener: usize, address: SocketAddr, carried: Carried) -> Session {
-        let Carried { principal, login, throttle, usage, affinity, id, recent_produces } = carried;
+        let Carried { principal, login, throttle, usage, affinity, id, refused_batches } = carried;
         let (allowed_topics, fetch_session, held, produces_remotely, missed_topic_at) = Default::default();
         Session {
             listener,
@@ -90,15 +90,15 @@ impl Session {
             id,
             produces_remotely,
             missed_topic_at,
-            recent_produces,
+            refused_batches,
             last_progress: Cell::new(Monotonic(0)),
         }
     }
 
     pub(crate) fn carry(self, injected: InjectedFaults) -> Carried {
-        let Session { principal, login, throttle, usage, affinity, id, recent_produces, .. } = self;
+        let Session { principal, login, throttle, usage, affinity, id, refused_batches, .. } = self;
         let principal = if injected.move_forgets_principal.is_on() { OnceCell::new() } else { principal };
-        Carried { principal, login, throttle, usage, affinity, id, recent_produces }
+        Carried { principal, login, throttle, usage, affinity, id, refused_batches }
     }
 
     pub(crate) fn last_progress(&self) -> Monotonic {

@@ -139,6 +139,8 @@ pub struct Node {
     failure: RefCell<Option<NodeFailure>>,
     /// Whether this process has registered, or has been refused as a duplicate.
     is_settled: Cell<bool>,
+    /// Whether a member has said that another directory has replaced this one.
+    is_replaced: Cell<bool>,
     /// When this broker last refused a second process of another one.
     duplicate_refused: Cell<Option<Monotonic>>,
     read_rounds: read_index::Rounds,
@@ -185,6 +187,7 @@ impl Node {
             snapshotting: Cell::new(false),
             failure: RefCell::new(None),
             is_settled: Cell::new(false),
+            is_replaced: Cell::new(false),
             duplicate_refused: Cell::new(None),
             read_rounds: read_index::Rounds::new(seed),
             client_turns: turns::Turns::new(rt.clone()),

@@ -34,7 +34,7 @@ use storage::disk::DiskError;
 use uuid::Uuid;
 
 pub mod open;
-pub(crate) mod origin;
+pub mod origin;
 pub mod record;
 pub mod recovery;
 pub(crate) mod replace;

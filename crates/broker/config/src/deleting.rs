@@ -11,7 +11,7 @@
 use std::cell::LazyCell;
 
 use metadata::controller::STORE;
-use metadata::image::Configs;
+use metadata::image::{Authorizer, Configs};
 use model::BrokerId;
 
 use crate::Config;
@@ -65,10 +65,11 @@ impl BrokerConfig {
 }
 
 impl Config {
-    /// What this broker declares to its cluster: its settings that delete, and its store.
+    /// What this broker declares to its cluster: its settings that delete, its store and its authorizer.
     pub fn declared(&self) -> Configs {
         let store = self.process.remote_storage.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned());
-        self.broker.deleting().into_iter().chain(store.map(|url| (STORE.to_owned(), url))).collect()
+        let authorizer = self.security.authorizer.iter().flat_map(Authorizer::declared);
+        self.broker.deleting().into_iter().chain(store.map(|url| (STORE.to_owned(), url))).chain(authorizer).collect()
     }
 }
 

@@ -1,5 +1,7 @@
 //! The bounds of a shard's journal.
 
+use std::time::Duration;
+
 /// When a shard creates its journal, which writes go there, and how large it is. The simulator uses smaller values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalBounds {
@@ -18,6 +20,8 @@ pub struct JournalBounds {
     pub file_bytes: u64,
     /// The smallest segment whose file is reused, which saves commits as the journal does.
     pub reused_bytes_min: u64,
+    /// The entries that the journal has at one moment are overwritten after this time. Then the next period begins.
+    pub erasure_period: Duration,
 }
 
 impl JournalBounds {
@@ -40,6 +44,7 @@ impl Default for JournalBounds {
             write_once_bytes: 12 << 10,
             file_bytes: JournalBounds::FILE_BYTES_MAX as u64,
             reused_bytes_min: 256 << 10,
+            erasure_period: Duration::from_hours(1),
         }
     }
 }

@@ -196,13 +196,15 @@ impl Config {
     /// Merges the sources. An error lists everything that is wrong, not only the first fault.
     pub fn load(sources: &Sources, machine: &Machine) -> Result<Config, ConfigErrors> {
         let mut layers = Layers::default();
+        let (variables, unknown) = variables::read(&sources.variables);
+        let (fallbacks, variables) = variables.into_iter().partition(|it| variables::is_fallback(&it.origin));
+        layers.put(fallbacks);
         if let Some((path, text)) = &sources.file {
             match file::read(path, text) {
                 Ok(given) => layers.put(given),
                 Err(error) => layers.errors.push(error),
             }
         }
-        let (variables, unknown) = variables::read(&sources.variables);
         layers.errors.extend(unknown);
         layers.put(variables);
         layers.put(sources.flags.clone());
@@ -224,7 +226,7 @@ impl Config {
         let mut listeners = self.process.listeners.iter();
         peer.is_some()
             || admin_tls.is_some()
-            || *admin_asks_password
+            || *admin_asks_password == Some(true)
             || listeners.any(|it| it.tls.is_some() || it.sasl.is_some())
     }
 
@@ -375,6 +377,10 @@ impl Layers {
     fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
         self.merge_node_ids();
         self.ignore_late_heartbeats();
+        if ["listeners", "advertised.listeners"].iter().any(|name| self.origins.contains_key(*name)) {
+            let is_replaced = |name: &str| security::REPLACED_BY_LISTENERS.contains(&name);
+            self.origins.retain(|name, (_, origin)| !(is_replaced(name) && variables::is_fallback(origin)));
+        }
         let listeners = match self.security.listeners(&mut self.process, |name| self.origins.contains_key(name)) {
             Ok(listeners) => listeners,
             Err(_) if !self.errors.is_empty() => return Err(ConfigErrors(self.errors)),

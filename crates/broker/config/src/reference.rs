@@ -22,7 +22,8 @@ This page lists every flag and setting of `chronik-server`, and every topic conf
 
 You can give a setting as a flag, as an environment variable, or in a TOML file. A flag overrides a variable, and a
 variable overrides the file. A variable's name is `CHRONIK_` and the setting's name in capitals, with `_` for each dot
-or dash. These three commands do the same:
+or dash. With the prefix `CHRONIK_FALLBACK_` instead, it only replaces the default. These three
+commands do the same:
 
 ```sh
 chronik-server run --set num.partitions=3

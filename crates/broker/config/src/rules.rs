@@ -18,6 +18,7 @@ impl Config {
             interval: Duration::from_millis(broker.balance_interval_ms),
             absence: u64::try_from(broker.balance_absence_ms).ok().map(Duration::from_millis),
             copies_per_broker: broker.balance_copies_per_broker,
+            transactions_replication_factor: broker.transaction_state_log_replication_factor,
         }
     }
 

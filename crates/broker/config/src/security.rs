@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use auth::settings::{PeerTls, Sasl, Tls};
+use metadata::image::{Authorizer, Image};
 
 use crate::process::{ProcessConfig, ProcessSettings};
 use crate::value::Value;
@@ -23,22 +24,41 @@ pub(crate) use scope::{name_of_variable, setting};
 pub(crate) use table::limits_by_ip;
 pub use table::{ListenerSettings, SecuritySettings};
 
+pub(crate) const REPLACED_BY_LISTENERS: [&str; 3] = ["kafka-port", "bind-addr", "advertised-addr"];
+
 /// What protects the broker, apart from its listeners.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Security {
-    pub has_authorizer: bool,
-    /// Principals, such as `User:admin`.
-    pub super_users: Vec<String>,
-    pub allows_without_acl: bool,
+    /// This broker's own. [`Security::authorizer_in`] gives the one in force.
+    pub authorizer: Option<Authorizer>,
+    /// Whether this broker has an authorizer, or all its listeners know their clients.
+    pub checks_clients: bool,
     pub failed_login_delay: Duration,
     /// For how long a client that was idle may exceed its quota.
     pub quota_burst: Duration,
     pub audit_log: Option<PathBuf>,
     pub peer: Option<PeerTls>,
     pub admin_tls: Option<Tls>,
-    pub admin_asks_password: bool,
-    /// The users of the admin listener; set if it asks for a password.
+    /// `None`: the operator has not decided, so the admin listener guards names as the other listeners do.
+    pub admin_asks_password: Option<bool>,
+    /// The users of the admin listener; set if it may ask for a password.
     pub admin_users: Option<Sasl>,
+}
+
+impl Security {
+    /// A broker uses a voter's authorizer if that is stricter than its own. Otherwise it would open the whole cluster.
+    #[inline]
+    pub fn authorizer_in<'a>(&'a self, image: &'a Image) -> Option<&'a Authorizer> {
+        match &self.authorizer {
+            Some(own) if !own.allows_without_acl => Some(own),
+            own => own.iter().chain(image.authorizer()).min_by_key(|it| it.allows_without_acl),
+        }
+    }
+
+    /// Whether the admin listener shows the names of topics and groups only to a user.
+    pub fn admin_hides_names(&self, image: Option<&Image>) -> bool {
+        self.admin_asks_password.unwrap_or(self.checks_clients || image.and_then(Image::authorizer).is_some())
+    }
 }
 
 /// The name of a setting, and why it is refused.
@@ -83,7 +103,7 @@ impl Values {
         let Some(name) = ["listeners", "advertised.listeners"].into_iter().find(|name| is_given(name)) else {
             return Ok(None);
         };
-        if let Some(flag) = ["kafka-port", "bind-addr", "advertised-addr"].into_iter().find(|flag| is_given(flag)) {
+        if let Some(flag) = REPLACED_BY_LISTENERS.into_iter().find(|flag| is_given(flag)) {
             return Err((
                 name.into(),
                 format!(
@@ -100,21 +120,36 @@ impl Values {
 
     pub(crate) fn resolve(&self, process: &ProcessConfig) -> Result<(Security, Vec<Doubt>), Refusal> {
         let settings = self.broker_wide();
-        let admin_asks_password = settings.admin_authentication == "basic";
-        let admin = Scope::alone("admin.", self);
-        let security = Security {
-            has_authorizer: settings.authorizer_class_name.is_some_and(|name| !name.is_empty()),
+        let admin_asks_password = settings.admin_authentication.map(|it| it == "basic");
+        let authorizer = settings.authorizer_class_name.filter(|name| !name.is_empty()).map(|_| Authorizer {
             super_users: table::principals(&settings.super_users).map(str::to_owned).collect(),
             allows_without_acl: settings.allow_everyone_if_no_acl_found,
+        });
+        let checks_clients = authorizer.is_some() || process.listeners.iter().all(Listener::knows_its_clients);
+        let peer_bind = process.cluster.as_ref().map(|cluster| cluster.raft_bind);
+        if let Some(bind) =
+            peer_bind.filter(|it| checks_clients && !it.ip().is_loopback() && settings.peer_tls.is_none())
+        {
+            let why = format!(
+                "this broker checks its clients, but whoever reaches its peer port {bind} could read and change \
+                 everything. Set peer.tls=require (see docs/operate/security.md#between-brokers), or peer.tls=off if a \
+                 firewall guards that port"
+            );
+            return Err(("peer.tls".into(), why));
+        }
+        let admin = Scope::alone("admin.", self);
+        let security = Security {
+            authorizer,
+            checks_clients,
             failed_login_delay: Duration::from_millis(settings.connection_failed_authentication_delay_ms),
             quota_burst: Duration::from_secs(
                 (settings.quota_window_num - 1).max(1) * settings.quota_window_size_seconds,
             ),
             audit_log: settings.audit_log_file.map(|text| self.path("audit.log.file", &text)),
-            peer: self.peer(&settings.peer_tls, &settings.peer_ssl_allowed_names)?,
+            peer: self.peer(settings.peer_tls.as_deref().unwrap_or("off"), &settings.peer_ssl_allowed_names)?,
             admin_tls: self.first_with("admin.ssl.").map(|_| admin.tls(true)).transpose()?,
             admin_asks_password,
-            admin_users: admin_asks_password.then(|| Scope::alone("", self).passwords()),
+            admin_users: admin_asks_password.unwrap_or(checks_clients).then(|| Scope::alone("", self).passwords()),
         };
         self.refuse_unused(process, &security)?;
         let doubts = self.doubts(process, &security);
@@ -134,7 +169,7 @@ impl Values {
     /// An operator who has given such a setting believes that something is protected.
     fn refuse_unused(&self, process: &ProcessConfig, security: &Security) -> Result<(), Refusal> {
         let listeners = &process.listeners;
-        let has_sasl = security.admin_asks_password || listeners.iter().any(|it| it.sasl.is_some());
+        let has_sasl = security.admin_users.is_some() || listeners.iter().any(|it| it.sasl.is_some());
         let families = [
             ("ssl.", listeners.iter().any(|it| it.tls.is_some()), "SSL or SASL_SSL"),
             ("sasl.", has_sasl, "SASL_SSL or SASL_PLAINTEXT"),
@@ -172,36 +207,35 @@ impl Values {
     }
 
     fn doubts(&self, process: &ProcessConfig, security: &Security) -> Vec<Doubt> {
-        let is_guarded = security.has_authorizer || process.listeners.iter().all(Listener::knows_its_clients);
         let has_open_peer_port = process.cluster.is_some() && !security.peer.as_ref().is_some_and(|it| it.is_required);
         let is_admin_remote = !process.admin_bind.ip().is_loopback();
         let all = [
             (
-                is_guarded && has_open_peer_port,
+                security.checks_clients && has_open_peer_port,
                 "peer.tls",
                 "whoever reaches the peer listener can read and change everything, despite logins and ACLs",
                 "set peer.tls=require",
             ),
             (
-                is_guarded && is_admin_remote && !security.admin_asks_password,
+                security.checks_clients && is_admin_remote && security.admin_asks_password == Some(false),
                 "admin.authentication",
                 "whoever reaches the admin listener sees the names of all topics and groups",
                 "set admin.authentication=basic",
             ),
             (
-                security.admin_asks_password && is_admin_remote && security.admin_tls.is_none(),
+                security.admin_asks_password == Some(true) && is_admin_remote && security.admin_tls.is_none(),
                 "admin.authentication",
                 "passwords cross the network unencrypted",
                 "set admin.ssl.keystore.location",
             ),
             (
-                security.has_authorizer && security.super_users.is_empty() && !security.allows_without_acl,
+                security.authorizer.as_ref().is_some_and(|it| it.super_users.is_empty() && !it.allows_without_acl),
                 "super.users",
                 "without a super user, nobody can create the first ACL",
                 "name one, such as User:admin",
             ),
             (
-                !security.has_authorizer && !security.super_users.is_empty(),
+                security.authorizer.is_none() && table::principals(&self.broker_wide().super_users).next().is_some(),
                 "super.users",
                 "without an authorizer, every client may do everything",
                 "set authorizer.class.name",

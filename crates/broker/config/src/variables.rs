@@ -16,6 +16,13 @@ use super::{CONFIG_VARIABLE, ConfigError, Given, Origin, VARIABLE_PREFIX, broker
 
 const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 
+/// A variable with this prefix replaces a setting's default, so the file overrides it. The container image sets some.
+const FALLBACK_PREFIX: &str = "CHRONIK_FALLBACK_";
+
+pub(super) fn is_fallback(origin: &Origin) -> bool {
+    matches!(origin, Origin::Environment(variable) if variable.starts_with(FALLBACK_PREFIX))
+}
+
 /// Returns the settings found in the variables, and an error for each unknown variable with our prefix.
 pub(super) fn read(variables: &[(String, String)]) -> (Vec<Given>, Vec<ConfigError>) {
     // Our own names come last and win: CHRONIK_NODE_ID means `node-id`, not Kafka's `node.id`.
@@ -29,6 +36,7 @@ pub(super) fn read(variables: &[(String, String)]) -> (Vec<Given>, Vec<ConfigErr
     });
     for (variable, text) in ours {
         let origin = Origin::Environment(variable.clone());
+        let variable = &variable.replacen(FALLBACK_PREFIX, VARIABLE_PREFIX, 1);
         if let Some(name) =
             known.get(variable).map(|name| (*name).into()).or_else(|| security::name_of_variable(variable))
         {

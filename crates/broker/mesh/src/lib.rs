@@ -13,6 +13,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_methods))]
 
 pub mod admin_link;
+pub mod cluster_clock;
 pub mod copy_links;
 pub mod disk_status;
 pub mod feed;

@@ -133,6 +133,8 @@ calls! {
         ListOffsets(ListOffsets) -> Vec<ListOffsetsOutcome>,
         /// Find the end offsets of leader epochs.
         EpochEnds(EpochEnds) -> Vec<EpochEndOutcome>,
+        /// Reply with the offset up to which a former leader's records are committed, once that is final. `None`: unknown.
+        AwaitInherited(AwaitInherited) -> Option<i64>,
         /// Pass a request to the coordinator of a consumer group.
         CoordinateGroup(CoordinateGroup) -> Result<groups::Response, groups::Error>,
         /// List the members of a consumer group, for the status page.

@@ -35,5 +35,7 @@ metric_set! {
     also {
         /// The directory's path.
         path: String;
+        /// How its file system can lose flushed records, and what to do about it.
+        durability_risk: std::sync::OnceLock<String>;
     }
 }

@@ -30,6 +30,9 @@ metric_set! {
         metadata_conflicts: Gauge = "chronik_metadata_conflicts";
         /// The value is 1 for ten minutes after this broker has refused a clone of another one.
         duplicate_refused: Gauge = "chronik_duplicate_refused";
+        /// How far this broker's clock is ahead of those of the other brokers, or behind them if negative. It is 0 up to
+        /// ten seconds.
+        clock_error: Gauge = "chronik_clock_error_ms";
         /// The level of features that the metadata may use. It rises at the end of an upgrade, once every broker
         /// supports more.
         metadata_level: Gauge = "chronik_metadata_level";

@@ -63,8 +63,12 @@ impl Renderer {
         &self.lists
     }
 
-    /// Renders the present values of all metrics.
-    pub fn render(&mut self) -> String {
+    /// Renders the metrics whose labels name no topic or group.
+    pub fn render_without_names(&self) -> String {
+        self.page_of_broker().finish()
+    }
+
+    fn page_of_broker(&self) -> Page {
         let mut page = Page::default();
         let metrics = &self.metrics;
         render_set(&mut page, ProcessMetrics::TABLE, &[metrics.process.read()], false);
@@ -109,7 +113,13 @@ impl Renderer {
         for (kind, severity, number) in &self.troubles {
             page.sample(&OF_PROCESS[2], &format!("kind=\"{kind}\",severity=\"{severity}\""), number);
         }
-        self.lists.refresh(metrics);
+        page
+    }
+
+    /// Renders the present values of all metrics.
+    pub fn render(&mut self) -> String {
+        let mut page = self.page_of_broker();
+        self.lists.refresh(&self.metrics);
         // Partitions leave a quarter of the page to the groups.
         page.bytes_max = Some(self.page_bytes_max / 4 * 3);
         imports::render(&mut page, &self.lists);

@@ -26,7 +26,7 @@ use auth::sasl::{Exchange, FileUsers, Known, Passwords, Step, Users};
 use auth::settings::{OAuth, Secret};
 use config::Config;
 use kerberos::Acceptor;
-use metadata::image::Image;
+use metadata::image::{Authorizer, Image};
 use metrics::SecurityMetrics;
 use runtime::Urgency;
 use rustls::ServerConfig;
@@ -146,6 +146,12 @@ impl Security {
         files.any(|file| file.get().contains(user))
     }
 
+    /// Whether a user may still log in with a password.
+    pub fn has_password(&self, image: &Image, user: &str) -> bool {
+        [ScramHash::Sha256, ScramHash::Sha512].into_iter().any(|hash| image.credential(user, hash).is_some())
+            || self.is_file_user(user)
+    }
+
     /// One step of a login. It may take milliseconds, so it must not run on an executor.
     pub fn step(&self, listener: usize, exchange: &mut Exchange, token: &[u8], image: &Image, now_ms: i64) -> Step {
         let ListenerGuard { users, tokens, kerberos, .. } = &self.listeners[listener];
@@ -161,15 +167,16 @@ impl Security {
 
     /// Whether requests must pass their rules at all: to be checked, or to be recorded.
     #[inline]
-    pub fn watches_requests(&self) -> bool {
-        self.policy.has_authorizer || self.audit.is_some()
+    pub fn watches_requests(&self, image: &Image) -> bool {
+        self.policy.authorizer_in(image).is_some() || self.audit.is_some()
     }
 
-    /// Why the ACLs do not apply to a principal, if they do not.
-    fn exemption(&self, principal: &str) -> Option<&'static str> {
-        match self.policy.has_authorizer {
-            true => self.policy.super_users.iter().any(|user| user == principal).then_some("super user"),
-            false => Some("there is no authorizer"),
+    /// The authorizer that decides about a principal, or why the ACLs do not apply to it.
+    fn authorizer_for<'a>(&'a self, image: Option<&'a Image>, principal: &str) -> Result<&'a Authorizer, &'static str> {
+        match image.map_or(self.policy.authorizer.as_ref(), |image| self.policy.authorizer_in(image)) {
+            Some(authorizer) if authorizer.super_users.iter().any(|user| user == principal) => Err("super user"),
+            Some(authorizer) => Ok(authorizer),
+            None => Err("there is no authorizer"),
         }
     }
 
@@ -180,22 +187,28 @@ impl Security {
         operation: Operation,
         (kind, name): (ResourceType, &str),
     ) -> Decision<'a> {
-        if let Some(exemption) = self.exemption(client.principal) {
-            return Decision { is_allowed: true, reason: Err(exemption) };
-        }
+        let authorizer = match self.authorizer_for(Some(image), client.principal) {
+            Ok(authorizer) => authorizer,
+            Err(exemption) => return Decision { is_allowed: true, reason: Err(exemption) },
+        };
         let verdict = image.acls().decide(client, operation, kind, name);
         let is_allowed = match verdict {
             Verdict::Allowed(_) => true,
             Verdict::Denied(_) | Verdict::NoMatch => false,
-            Verdict::NoAcl => self.policy.allows_without_acl,
+            Verdict::NoAcl => authorizer.allows_without_acl,
         };
         Decision { is_allowed, reason: Ok(verdict) }
     }
 
     /// Whether the operation is allowed on at least one resource of this kind, which need not exist.
     pub fn allows_on_any(&self, image: &Image, client: Client<'_>, operation: Operation, kind: ResourceType) -> bool {
-        self.exemption(client.principal).is_some()
-            || image.acls().allows_on_any(client, operation, kind, self.policy.allows_without_acl)
+        let authorizer = self.authorizer_for(Some(image), client.principal).ok();
+        authorizer.is_none_or(|it| image.acls().allows_on_any(client, operation, kind, it.allows_without_acl))
+    }
+
+    pub fn may_describe_cluster(&self, image: &Image, principal: &str, address: SocketAddr) -> bool {
+        let client = Client { principal, host: address.ip().to_canonical() };
+        self.decide(image, client, Operation::Describe, (ResourceType::Cluster, CLUSTER)).is_allowed
     }
 
     /// `image` is `None` while the broker has no metadata: only the users of the file are known then.
@@ -213,13 +226,11 @@ impl Security {
             security.passwords.check(&users, &user, password.expose())
         };
         let Some(is_right) = runtime::compute(Urgency::Client, check).await else { return AdminVerdict::Busy };
-        let client = Client { principal: &principal, host: address.ip().to_canonical() };
-        let may_describe = |image: Arc<Image>| {
-            self.decide(&image, client, Operation::Describe, (ResourceType::Cluster, CLUSTER)).is_allowed
-        };
+        let may_describe = |image: Arc<Image>| self.may_describe_cluster(&image, &principal, address);
+        let is_exempt = self.authorizer_for(image.as_deref(), &principal).is_err();
         let (verdict, event, result) = match is_right {
             false => (AdminVerdict::Unknown, "login", "failed"),
-            true if self.exemption(&principal).is_some() || image.is_some_and(may_describe) => {
+            true if is_exempt || image.is_some_and(may_describe) => {
                 return AdminVerdict::Admitted;
             }
             true => (AdminVerdict::Forbidden, "access", "denied"),

@@ -3,7 +3,7 @@
 //! *Invariants*: this clock is never ahead of the wall clock. It follows a jump forward only after
 //! [`JUMP_TRUSTED_AFTER`]: if the wall clock is corrected within that time, no record is deleted too early. It follows
 //! a jump back at once, because that only makes records younger.
-//! *Not here*: a clock that is wrong from the start, which cannot be detected.
+//! *Not here*: a clock that is wrong from the start, which only other brokers can tell (`mesh::cluster_clock`).
 
 use std::time::Duration;
 

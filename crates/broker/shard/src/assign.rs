@@ -7,6 +7,7 @@ mod assignment;
 mod backlog;
 mod close;
 mod relocate;
+mod succession;
 
 use std::cell::{LazyCell, RefCell};
 use std::rc::Rc;
@@ -23,7 +24,7 @@ use model::{LeaderEpoch, PartitionId};
 use replication::leader::Leadership;
 use replication::replica::LagLimits;
 use replication::trust::Membership;
-use replication::{AckError, Effects, Leader};
+use replication::{Effects, Leader};
 use storage::epoch_journal::EpochChange;
 
 use super::context::Context;
@@ -101,7 +102,11 @@ impl Assigner {
         let is_open = |id| self.replicas.is_open(id) || self.replicas.states.is_truncating(id);
         let (new, others): (Vec<_>, Vec<_>) = mine.into_iter().partition(|id| is_here(&image, *id) && !is_open(*id));
         new.into_iter().for_each(|id| self.backlog.borrow_mut().open(id));
+        let begun = self.cx.rt.now();
+        let (in_handover, others): (Vec<_>, Vec<_>) =
+            others.into_iter().partition(|id| self.handover_deadline(*id, begun).is_some());
         self.assign_all(others, ROLE_CHANGES_MAX).await;
+        self.finish_handovers(in_handover, begun).await;
         if !delta.brokers.is_empty() {
             self.on_brokers_changed(&image, &delta);
         }
@@ -234,7 +239,7 @@ impl Assigner {
             }
             role => {
                 // Nothing is appended from now on until the new leadership begins.
-                role.resign(id, AckError::NotLeader, effects);
+                self.resign(id, role, effects);
                 *role = Role::without_leader(leader_epoch, *role.offsets(), self.cx.config.injected);
                 false
             }
@@ -302,7 +307,7 @@ impl Assigner {
         }
         leader.set_tier_start(replica.tier_start());
         let end_at_undeletion = replica.end_at_undeletion(&self.cx.image());
-        replica.role = Role::Leader(Leading::new(leader, end_at_undeletion, self.cx.rt.now()));
+        replica.role = Role::Leader(Leading::new(leader, end_at_undeletion));
         self.replicas.states.on_open(id);
         replica.update_metrics();
         let serves = replica.role.serves();
@@ -329,7 +334,7 @@ impl Assigner {
             let goes_on =
                 matches!(role, Role::Follower(following) if following.follower.leader_epoch() == leader_epoch);
             if !goes_on {
-                role.resign(id, AckError::NotLeader, effects);
+                self.resign(id, role, effects);
                 *role = Role::without_leader(leader_epoch, *role.offsets(), self.cx.config.injected);
             }
         });

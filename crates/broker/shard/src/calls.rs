@@ -8,6 +8,7 @@
 mod link;
 mod offsets;
 mod progress;
+mod succession;
 mod table;
 mod transactions;
 

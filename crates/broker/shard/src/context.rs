@@ -1,8 +1,9 @@
 //! What every part of a shard may use: the shard's ids, runtime, settings and metrics, its view of the cluster,
 //! and the way to the controller.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
 use cluster::peer::supported::Supported;
@@ -10,6 +11,7 @@ use config::Config;
 use config::running::Running;
 use futures_lite::future::or;
 use limits::{ShardMemory, StoredMemory};
+use mesh::cluster_clock::ClusterClock;
 use mesh::copy_links::CopyLinks;
 use mesh::disk_status::DiskStatus;
 use mesh::message::{AwaitCurrent, Call, Core, MetadataRequest, ShardRequest, SharedImage};
@@ -17,9 +19,10 @@ use mesh::{Mesh, ReplyFuture};
 use metadata::image::{Image, ShardMap, Topic};
 use metadata::request::ControllerCall;
 use metrics::ShardMetrics;
-use model::{BrokerEpoch, BrokerId, PartitionId, ShardId, level};
+use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ShardId, level};
 use runtime::Rt;
 
+use super::age_clock::AgeClock;
 use super::budgets::Budgets;
 use super::view::View;
 
@@ -33,6 +36,7 @@ pub struct Host {
     pub config: Arc<Config>,
     pub metrics: Arc<ShardMetrics>,
     pub disk_status: Arc<DiskStatus>,
+    pub cluster_clock: Arc<ClusterClock>,
     pub copy_links: Arc<CopyLinks>,
     pub store: Option<remote_store::Store>,
 }
@@ -54,12 +58,14 @@ pub struct Context {
     pub budgets: Budgets,
     pub view: View,
     mesh: Mesh,
+    cluster_clock: Arc<ClusterClock>,
+    age_clock: RefCell<AgeClock>,
     is_stopping: Cell<bool>,
 }
 
 impl Context {
     pub(super) fn new(host: Host, me: BrokerId, image: SharedImage) -> Context {
-        let Host { id, shards, rt, mesh, config, metrics, disk_status, copy_links, store } = host;
+        let Host { id, shards, rt, mesh, config, metrics, disk_status, cluster_clock, copy_links, store } = host;
         let memory = ShardMemory::new(rt.memory_bytes(), shards);
         let budgets = Budgets::new(rt.clone(), StoredMemory::new(rt.memory_bytes(), shards));
         let map = ShardMap::local(&image, me, shards);
@@ -79,6 +85,8 @@ impl Context {
             budgets,
             view,
             mesh,
+            cluster_clock,
+            age_clock: RefCell::default(),
             is_stopping: Cell::new(false),
         }
     }
@@ -128,9 +136,36 @@ impl Context {
         image.level() >= level::RESTORES && !self.config.injected.trust_restored_directory.is_on()
     }
 
+    /// The time for timestamps, in ms. If the other brokers contradict this broker's clock, it is theirs.
+    pub fn wall_ms(&self) -> i64 {
+        self.wall_ms_at(self.rt.now())
+    }
+
+    /// As [`Context::wall_ms`], for a caller that has just read the monotonic clock.
+    #[inline]
+    pub fn wall_ms_at(&self, now: Monotonic) -> i64 {
+        self.cluster_clock.corrected_ms(now, self.rt.cached_wall_ms(now))
+    }
+
+    /// The time by which records, offsets and producers expire. It is never later than [`Context::wall_ms`].
+    pub(crate) fn expiry_ms_at(&self, now: Monotonic, wall_ms: i64) -> i64 {
+        self.age_clock.borrow_mut().read(now, wall_ms).min(self.cluster_clock.reached_ms(now))
+    }
+
+    pub(crate) fn expiry_ms(&self) -> i64 {
+        let now = self.rt.now();
+        self.expiry_ms_at(now, self.wall_ms_at(now))
+    }
+
     /// Monotonic time in ms, for intervals.
     pub(crate) fn monotonic_ms(&self) -> i64 {
         i64::try_from(self.rt.now().0 / 1_000_000).unwrap_or(i64::MAX)
+    }
+
+    /// How long a broker must be silent until others lead in its place. The controller fences it after one session
+    /// timeout. The extra half covers a controller that was cut off too, and had to be replaced first.
+    pub fn replaced_after(&self) -> Duration {
+        Duration::from_millis(self.config.broker.broker_session_timeout_ms) * 3 / 2
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

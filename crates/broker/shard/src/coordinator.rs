@@ -27,7 +27,6 @@ use replication::Leader;
 use runtime::local::Notify;
 use slab::Slab;
 
-use super::age_clock::AgeClock;
 use super::context::Context;
 use super::replicas::Replicas;
 use machine::{Ask, Effects, Event, Machine};
@@ -44,7 +43,6 @@ pub(super) struct Coordinators<M: Machine> {
     timer_at: Cell<u64>,
     /// Wakes the timer: a deadline is earlier than `timer_at`.
     timer_changed: Notify,
-    clock: RefCell<AgeClock>,
     shared: M::Shared,
 }
 
@@ -71,8 +69,8 @@ struct State<M: Machine> {
 
 impl<M: Machine> Coordinators<M> {
     pub(super) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, shared: M::Shared) -> Self {
-        let (by_partition, timer_at, timer_changed, clock) = Default::default();
-        Coordinators { cx, replicas, by_partition, timer_at, timer_changed, clock, shared }
+        let (by_partition, timer_at, timer_changed) = Default::default();
+        Coordinators { cx, replicas, by_partition, timer_at, timer_changed, shared }
     }
 
     fn all(&self) -> Vec<Rc<Coordinator<M>>> {
@@ -159,12 +157,8 @@ impl<M: Machine> Coordinators<M> {
     }
 
     fn now(&self) -> Now {
-        let (now, wall_ms) = (self.cx.rt.now(), self.cx.rt.wall_ms());
-        Now {
-            monotonic_ms: now.0 / 1_000_000,
-            wall_ms,
-            has_jumped: self.clock.borrow_mut().read(now, wall_ms) < wall_ms,
-        }
+        let (now, wall_ms) = (self.cx.rt.now(), self.cx.wall_ms());
+        Now { monotonic_ms: now.0 / 1_000_000, wall_ms, has_jumped: self.cx.expiry_ms_at(now, wall_ms) < wall_ms }
     }
 }
 

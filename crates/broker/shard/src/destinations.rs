@@ -85,15 +85,15 @@ impl Destination {
         Some((id, ShardId(shard.get().into())))
     }
 
-    /// Returns the limits for a batch that a producer sends at `wall_ms`, and the codec with which the broker stores
+    /// Returns the limits for a batch that a producer sends at one of `walls_ms`, and the codec with which the broker stores
     /// it. Without a codec, the broker keeps the producer's. Returns `None` if the topic was deleted.
     #[inline]
-    pub fn batch_limits(&self, wall_ms: i64, is_transactional: bool) -> Option<(ProducedLimits, Option<Codec>)> {
+    pub fn batch_limits(&self, walls_ms: [i64; 2], is_transactional: bool) -> Option<(ProducedLimits, Option<Codec>)> {
         let config = self.config.as_ref()?;
         let limits = ProducedLimits {
             batch_bytes_max: config.max_message_bytes,
-            timestamp_min: wall_ms.saturating_sub(config.message_timestamp_before_max_ms),
-            timestamp_max: wall_ms.saturating_add(config.message_timestamp_after_max_ms),
+            timestamp_min: walls_ms[0].min(walls_ms[1]).saturating_sub(config.message_timestamp_before_max_ms),
+            timestamp_max: walls_ms[0].max(walls_ms[1]).saturating_add(config.message_timestamp_after_max_ms),
             needs_keys: config.compaction.is_some(),
             is_log_append_time: config.is_log_append_time,
             is_transactional,

@@ -67,6 +67,7 @@ impl Housekeeping {
                 self.shortage.notify();
             }
             self.logs.schedule_quiet_write_backs();
+            self.logs.dirs.working().for_each(|dir| dir.erase_journal_when_due());
             self.replicas.limit_aborts();
             self.log_refused();
             self.replicas.update_metrics(round);

@@ -175,6 +175,7 @@ impl Shard {
         cx.rt.spawn(track_leaderships(replicas.clone(), coordinators.clone(), transactions.clone()));
         cx.rt.spawn(transactions.clone().keep_time());
         cx.rt.spawn(calls.clone().enlist_partitions(replicas.clone()));
+        cx.rt.spawn(calls.clone().ask_successors(replicas.clone()));
         cx.rt.spawn(coordinators.clone().keep_time());
         Tiering::start(cx.clone(), replicas.clone(), logs.clone());
         let waiting_is_over = Flag::default();
@@ -241,6 +242,9 @@ impl Shard {
             ShardRequest::EpochEnds(call) => {
                 self.serve_in_task(caller, call, async |shard, call| shard.reads.epoch_ends(call.0).await);
             }
+            ShardRequest::AwaitInherited(call) => {
+                self.serve_in_task(caller, call, async |shard, call| shard.replicas.await_inherited(call).await);
+            }
             ShardRequest::DescribeLogs(DescribeLogs) => caller.reply::<DescribeLogs>(self.replicas.log_sizes()),
             ShardRequest::DescribeLoad(_) => {
                 caller.reply::<DescribeLoad>(ShardLoad { replicas: self.replicas.loads() })
@@ -280,7 +284,7 @@ impl Shard {
                 self.serve_in_task(caller, call, async |shard, ProbeDisks| shard.dirs.probe().await);
             }
             ShardRequest::MetadataHealth(health) => {
-                self.cx.view.health.set(health);
+                self.cx.view.set_health(health, self.cx.replaced_after());
                 caller.reply::<MetadataHealth>(());
             }
             ShardRequest::MemoryLeft(memory) => caller.reply::<MemoryLeft>(self.replicas.on_memory_left(memory)),
@@ -349,7 +353,7 @@ impl Shard {
     /// Otherwise the clients stay unless another broker is better off, because they would send their records twice.
     pub fn redirects_clients(&self, is_stopping: bool) -> bool {
         let stall = if is_stopping { limits::DISK_STALL_WHEN_STOPPING_MAX } else { limits::DISK_STALL_FOR_CLIENTS_MAX };
-        (self.dirs.any_stalls_for(stall) || self.cx.view.health.get().stalls)
+        (self.dirs.any_stalls_for(stall) || self.cx.view.health().stalls)
             && (is_stopping || self.cx.disk_status.are_others_better_off())
             && self.cx.image().controller().is_some()
             && self.replicas.has_replaceable_leader()

@@ -266,7 +266,7 @@ impl LogDir {
 
     /// What makes the name of a directory unique once it is given up.
     pub(super) fn unique(&self) -> (i64, u64) {
-        (self.cx.rt.wall_ms(), self.cx.rt.random_u64())
+        (self.cx.wall_ms(), self.cx.rt.random_u64())
     }
 
     /// Frees the space of the directories that any shard has destroyed.

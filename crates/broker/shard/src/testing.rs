@@ -37,6 +37,7 @@ pub fn config() -> Config {
 pub fn host(rt: Rt, mesh: Mesh) -> Host {
     Host {
         disk_status: Default::default(),
+        cluster_clock: Default::default(),
         copy_links: Arc::default(),
         id: ShardId(0),
         shards: 1,

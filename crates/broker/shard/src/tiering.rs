@@ -36,7 +36,6 @@ use model::{Monotonic, PartitionId, TopicId};
 use runtime::Backoff;
 use tier::TierError;
 
-use super::age_clock::AgeClock;
 use super::context::Context;
 use super::logs::Logs;
 use super::replicas::Replicas;
@@ -57,7 +56,6 @@ pub(super) struct Tiering {
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
     access: StoreAccess,
-    clock: RefCell<AgeClock>,
     lanes: Lanes,
     /// For each topic whose objects an earlier cluster may have written, whether this cluster has written any of its
     /// current manifests. This is a cache, which is cleared before each regular check of all partitions.
@@ -77,7 +75,6 @@ impl Tiering {
             cx,
             replicas,
             logs,
-            clock: RefCell::default(),
             lanes: Lanes::default(),
             written_topics: RefCell::default(),
             unreadable_at: Cell::new(None),
@@ -111,7 +108,7 @@ impl Tiering {
     }
 
     fn now_ms(&self) -> i64 {
-        self.clock.borrow_mut().read(self.cx.rt.now(), self.cx.rt.wall_ms())
+        self.cx.expiry_ms()
     }
 
     /// The current wall-clock time minus the deletion delay: objects that have been unused since then may be removed.

@@ -28,7 +28,11 @@ pub struct View {
     pub(super) lag_slow: Cell<Option<Duration>>,
     /// The time since which this shard has known no controller; `None`: it knows one.
     controller_lost: Cell<Option<Monotonic>>,
-    pub health: Cell<MetadataHealth>,
+    health: Cell<MetadataHealth>,
+    /// When the metadata core must have sent its next health.
+    lease_end: Cell<Monotonic>,
+    /// When this shard first found that lease over, and whether it has logged that.
+    lease_missed: Cell<Option<(Monotonic, bool)>>,
     /// Beats when the metadata has changed, or a replication stream from a leader is connected again.
     pub(super) changed: Pulse,
 }
@@ -43,6 +47,8 @@ impl View {
             lag_slow: Cell::default(),
             controller_lost: Cell::new(None),
             health: Cell::default(),
+            lease_end: Cell::new(Monotonic(u64::MAX)),
+            lease_missed: Cell::new(None),
             changed: Pulse::default(),
         }
     }
@@ -63,6 +69,38 @@ impl View {
         self.image.replace(image);
         self.destinations.take();
         self.changed.beat();
+    }
+
+    pub fn health(&self) -> MetadataHealth {
+        self.health.get()
+    }
+
+    /// `lease` is the time after which the others would have replaced a silent broker.
+    pub(super) fn set_health(&self, health: MetadataHealth, lease: Duration) {
+        self.health.set(health);
+        self.lease_end.set(if health.others_may_elect { self.rt.now().after(lease) } else { Monotonic(u64::MAX) });
+        self.lease_missed.set(None);
+    }
+
+    /// Whether the metadata core has been silent for so long that other brokers may lead in this one's place.
+    #[inline]
+    pub fn is_lease_over(&self, now: Monotonic) -> bool {
+        now >= self.lease_end.get()
+    }
+
+    /// Whether the lease is over, and was so a while ago. After a freeze of the whole process, the core is not to blame.
+    pub fn has_lost_metadata_core(&self) -> bool {
+        let now = self.rt.now();
+        if !self.is_lease_over(now) {
+            return false;
+        }
+        let (missed_at, is_logged) = self.lease_missed.get().unwrap_or((now, false));
+        let is_lost = now.since(missed_at) >= 2 * limits::DISK_CHECK_INTERVAL;
+        if is_lost && !is_logged {
+            tracing::warn!("the metadata thread does not run: this shard sends its clients to other brokers");
+        }
+        self.lease_missed.set(Some((missed_at, is_lost)));
+        is_lost
     }
 
     /// A topic's settings, as of the last publication.

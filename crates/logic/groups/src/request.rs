@@ -123,6 +123,8 @@ pub struct ShareHeartbeat<'a> {
     /// heartbeat's outcome lists partitions in [`crate::ShareHeartbeatOutcome::awaiting_start_offsets`], and then
     /// repeats the heartbeat.
     pub starts: Starts,
+    /// Whether the config by which `starts` were chosen is known to be the current one.
+    pub are_starts_confirmed: bool,
 }
 
 #[derive(Clone, Debug)]

@@ -50,6 +50,8 @@ pub(crate) struct Group {
     assigned_version: Option<i64>,
     /// The assignor does not run before this time.
     assign_at: u64,
+    /// The first start that each partition's leader has named, until one is stored.
+    noted_starts: BTreeMap<model::PartitionId, model::share::Progress>,
 }
 
 #[derive(Debug)]

@@ -21,6 +21,7 @@ use uuid::Uuid;
 mod access;
 mod acls;
 mod apply;
+mod authorizer;
 mod balance;
 mod defaults;
 mod deletions;
@@ -44,6 +45,7 @@ mod tiers;
 
 use access::Access;
 pub use acls::Acls;
+pub use authorizer::Authorizer;
 pub use balance::{DEMOTED, DRAINING};
 pub(crate) use balance::{PartitionCountsByBroker, is_true};
 pub use delta::Delta;
@@ -237,6 +239,8 @@ pub struct Image {
     group_configs: OrderedMap<Arc<str>, Arc<Configs>>,
     defaults: Arc<BTreeMap<BrokerId, ReplicationDefaults>>,
     declared_settings: Arc<BTreeMap<BrokerId, Configs>>,
+    /// Derived from `declared_settings`, because each request asks for it.
+    authorizers: Arc<BTreeMap<BrokerId, Authorizer>>,
     is_assigned_by_hand: bool,
     next_producer_id: i64,
     features: Arc<BTreeMap<String, i16>>,
@@ -277,6 +281,7 @@ impl Image {
             group_configs: OrderedMap::default(),
             defaults: Arc::default(),
             declared_settings: Arc::default(),
+            authorizers: Arc::default(),
             is_assigned_by_hand: false,
             next_producer_id: 0,
             features: Arc::default(),

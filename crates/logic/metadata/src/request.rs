@@ -220,6 +220,8 @@ requests! {
     since 9: SetStore { previous: Option<crate::image::KnownStore>, store: crate::image::KnownStore } -> ();
     /// Asks any broker for the space that its replicas of these partitions take. It leaves out those that are not open.
     since 14: DescribeSizes { partitions: Vec<model::PartitionId> } -> Vec<(model::PartitionId, u64)>;
+    /// Asks any broker for the time by its own clock, in ms.
+    since 14: TellTime {} -> Option<i64>;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.

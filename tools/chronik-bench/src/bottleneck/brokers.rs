@@ -110,6 +110,7 @@ fn compute_load(broker_id: i32, first: &Counters, last: &Counters) -> Option<Bro
         drive_p99_ms: time_weighted_p99_ms(&cycles, processor_wait_ms),
         followers: followers.collect(),
         link_troubles: last.link_troubles.clone(),
+        durability_risks: last.durability_risks.clone(),
         under_replicated_partitions: first.under_replicated_partitions.max(last.under_replicated_partitions),
     })
 }

@@ -158,6 +158,8 @@ pub(super) struct BrokerLoad {
     /// What the broker said about its links at the end of the run.
     #[cfg_attr(test, serde(default))]
     pub link_troubles: Vec<String>,
+    #[cfg_attr(test, serde(default))]
+    pub durability_risks: Vec<String>,
     pub under_replicated_partitions: usize,
 }
 

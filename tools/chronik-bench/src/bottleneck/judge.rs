@@ -64,6 +64,10 @@ pub(super) fn judge(facts: &RunMeasurements) -> Verdict {
         let names = Vec::from_iter(suspects.iter().map(|suspect| suspect.name.as_str()));
         format!("{kept}The evidence is unclear. Look first at {}.", names.join(", and at "))
     };
+    if let Some(risk) = facts.brokers.iter().flat_map(|broker| &broker.durability_risks).next() {
+        verdict.headline += " These figures are not those of durable writes.";
+        verdict.evidence.push(format!("{risk}."));
+    }
     for line in suspects.into_iter().map(|suspect| suspect.evidence).chain(words::general_evidence(facts)) {
         if !verdict.evidence.iter().any(|earlier| earlier.contains(&line)) {
             verdict.evidence.push(line);

@@ -94,7 +94,9 @@ fn name_of(user: usize) -> String {
 pub(super) async fn administer(client: Client, ledger: Rc<Ledger>) {
     while client.status.phase() == Phase::Faults {
         let user = ledger.any_active_user(&client);
-        match ledger.next_step(user) {
+        // A broker takes a snapshot when a credential is deleted.
+        let is_allowed = |step: &_| client.mix.has_snapshots() || !matches!(step, (Kind::Credential, Change::Revoke));
+        match ledger.next_step(user).filter(is_allowed) {
             None => ledger.users.borrow_mut().push(Default::default()),
             Some(step) => {
                 if let Err(error) = take_step(&client, &ledger, user, step).await {

@@ -61,7 +61,7 @@ struct Producer {
     own_keys: Vec<Bytes>,
 }
 
-/// Runs a producer until its work is done, and reconnects after every error.
+/// Runs a producer until its work is done, and reconnects after most errors.
 pub(super) async fn run(client: Client, number: i32) {
     let mut producer = Producer {
         number,
@@ -124,6 +124,12 @@ impl Producer {
             let answers = if self.client.rt.random_u64().is_multiple_of(2) { 1 } else { self.sent };
             for _ in 0..answers {
                 let answer = rpc::produced(wire.receive::<ProduceRequest>(PRODUCE_VERSION).await?)?;
+                if self.is_idempotent && self.client.retries_in_place(answer.error_code) {
+                    for _ in 1..std::mem::take(&mut self.sent) {
+                        wire.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
+                    }
+                    break;
+                }
                 self.on_answer(answer.error_code, answer.base_offset)?;
             }
             self.client.pause(self.client.topic.mix.pause_ms_max).await;

@@ -8,6 +8,7 @@ use crate::mix::Feature::*;
 use crate::mix::{Aim, GroupProtocol};
 use crate::nemesis::StoreFault;
 use crate::nemesis::Strike::*;
+use crate::operator::Slip;
 
 macro_rules! bugs {
     ($($name:literal: $($($field:ident).+)&+, $aim:expr, $checkers:expr;)*) => {
@@ -47,6 +48,18 @@ bugs! {
     "hand-over-blindly": broker.hand_over_blindly,
         Aim { features: &[Cluster], strikes: &[Delay], tune: with_a_pause_of_all_disks },
         [Availability];
+    "trust-own-clock": broker.trust_own_clock,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: |mix| with_only(mix, Slip::WrongClock) },
+        [crate::check::Checker::Retention];
+    "admit-empty-directory": broker.admit_empty_directory,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: |mix| with_only(mix, Slip::EmptyMount) },
+        [NothingLost];
+    "confirm-when-cut-off": broker.confirm_when_cut_off,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: |mix| with_only(mix, Slip::CutOffLeader) },
+        [NothingLost];
+    "refuse-at-handover": broker.refuse_at_handover,
+        Aim { features: &[Cluster], strikes: &[Delay], tune: |mix| with_only(mix, Slip::PlannedMoves) },
+        [Sequence];
     "refill-drained-brokers": broker.refill_drained_brokers,
         Aim { features: &[Cluster, Balance], strikes: &[Kill], tune: with_time_to_recover },
         [OneHistory, Balanced];
@@ -108,9 +121,6 @@ bugs! {
         Aim { features: &[SlowFlushes], strikes: &[Kill], tune: on_one_busy_shard },
         [Sequence, NoFatalError];
     "append-overtaking-batches": broker.append_overtaking_batches,
-        Aim { features: &[], strikes: &[Reset], tune: quickly },
-        [Sequence];
-    "overtake-corrupt-batches": broker.overtake_corrupt_batches,
         Aim { features: &[], strikes: &[Reset], tune: quickly },
         [Sequence];
     "release-journal-early": broker.log.release_journal_early,

@@ -459,7 +459,7 @@ pub(super) fn losing_queued_records(mix: &mut Mix) {
 }
 
 /// The slip comes before any other fault, and the clients do little.
-fn with_only(mix: &mut Mix, slip: Slip) {
+pub(super) fn with_only(mix: &mut Mix, slip: Slip) {
     (mix.slips, mix.faults_ms, mix.strike_pause_ms) = (vec![slip], 3_000, 4_000);
     (mix.records.consumers, mix.records.pause_ms_max) = (0, 1_000);
 }

@@ -47,7 +47,7 @@ impl Operator<'_> {
         self.audit()
     }
 
-    fn restart_with(&mut self, disks: &[(i32, [SimDisk; 2])]) {
+    pub(super) fn restart_with(&mut self, disks: &[(i32, [SimDisk; 2])]) {
         let brokers = Vec::from_iter(disks.iter().map(|(broker, _)| *broker));
         self.crash(&brokers, Crash::Power);
         disks.iter().for_each(|(broker, disks)| self.run.world.mount(self.machine(*broker), disks.clone()));

@@ -10,7 +10,6 @@ use records::batch::{BatchBuilder, NewRecord};
 use super::{Operator, PATIENCE_NS, Step};
 use crate::check::Checker;
 use crate::client::rpc::{self, PRODUCE_VERSION, TIMEOUT_MS};
-use crate::mix::SNAPSHOT_ENTRIES;
 use crate::world::{Crash, SECOND};
 
 const TOPIC: &str = "ballast";
@@ -25,7 +24,7 @@ impl Operator<'_> {
             return self.delete_ballast();
         }
         // A broker without any space cannot take a snapshot of the metadata, so no other broker may write one.
-        let has_snapshots = self.run.mix.settings.iter().any(|(name, _)| *name == SNAPSHOT_ENTRIES);
+        let has_snapshots = self.run.mix.has_snapshots();
         let are_all = has_snapshots || self.run.world.chance(2);
         let count = if are_all { brokers.len() } else { self.run.world.dice.random_range(1..brokers.len()) };
         let mut full = brokers[..count].to_vec();

@@ -112,7 +112,7 @@ impl Operator<'_> {
     }
 
     /// Both directions between a broker and each other one.
-    fn links_of(&self, broker: i32) -> Vec<(IpAddr, IpAddr)> {
+    pub(super) fn links_of(&self, broker: i32) -> Vec<(IpAddr, IpAddr)> {
         let ip = |broker| self.run.world.ip(self.machine(broker));
         let others = self.all().into_iter().filter(|other| *other != broker);
         others.flat_map(|other| [(ip(broker), ip(other)), (ip(other), ip(broker))]).collect()

@@ -25,6 +25,7 @@ pub(crate) const BOUNDS: JournalBounds = JournalBounds {
     write_once_bytes: 768,
     file_bytes: (1 << 20) + (256 << 10),
     reused_bytes_min: 0,
+    erasure_period: std::time::Duration::from_secs(20),
 };
 
 /// A chunk of a partition's data, and where it belongs in a segment.

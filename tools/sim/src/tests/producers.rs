@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError::{
-    NotLeaderOrFollower, OutOfOrderSequenceNumber, TransactionAbortable, UnknownTopicOrPartition,
+    CorruptMessage, NotLeaderOrFollower, OutOfOrderSequenceNumber, TransactionAbortable,
 };
 use model::ProducerId;
 use model::transaction::Producer;
@@ -30,7 +30,9 @@ fn with_a_new_leader() -> Cluster {
 fn batches_that_overtake_an_earlier_one_are_sent_back_for_a_retry() {
     let mut cluster = with_a_new_leader();
     for (producer, first, offset) in [(KNOWN, 1, 1), (UNKNOWN, 0, 4)] {
-        let answers = [1, 1, 0, 1, 2].map(|nth| cluster.produce_in_sequence(2, producer, first + nth));
+        // The time since the election does not matter.
+        cluster.pass(59 * SECOND);
+        let answers = [1, 2, 0, 1, 2].map(|nth| cluster.produce_in_sequence(2, producer, first + nth));
         assert_eq!(
             answers,
             [Err(NotLeaderOrFollower), Err(NotLeaderOrFollower), Ok(offset), Ok(offset + 1), Ok(offset + 2)]
@@ -38,23 +40,23 @@ fn batches_that_overtake_an_earlier_one_are_sent_back_for_a_retry() {
     }
 }
 
-/// A quota or a memory budget can hold a request up in the broker as long as the script holds it back here.
 #[test]
-fn a_batch_that_comes_long_after_a_refused_one_is_sent_back_once_for_each_refusal() {
+fn a_batch_behind_one_that_its_connection_has_refused_is_sent_back_again() {
     let mut cluster = Cluster::ready(1, &[1]);
     cluster.create_topic(1, &[1], &[]);
-    cluster.produce_batch(1, 0, 1);
     let answers = cluster.run(async |console| {
         let (mut wire, mut answers) = (console.connect(1).await.expect("it listens"), Vec::new());
-        for (partition, sequence) in [(9, 0), (0, 1), (9, 0), (0, 1), (0, 1)] {
+        for sequence in [0, 1, 0, 1, 1] {
             let batch = BatchBuilder::new(0).producer(ProducerId(UNKNOWN), 0, sequence).with(NewRecord::value(b"late"));
-            let response = wire.ask(&rpc::produce(TOPIC, partition, batch.build(), ALL), rpc::PRODUCE_VERSION).await;
+            let mut batch = batch.build();
+            *batch.last_mut().expect("it has bytes") ^= u8::from(sequence == 0);
+            let response = wire.ask(&rpc::produce(TOPIC, 0, batch, ALL), rpc::PRODUCE_VERSION).await;
             answers.push(rpc::produced(response.expect("it answers")).expect("it has one").error_code);
             console.rt.sleep(Duration::from_secs(11)).await;
         }
         answers
     });
-    let (refused, sent_back) = (UnknownTopicOrPartition.code(), NotLeaderOrFollower.code());
+    let (refused, sent_back) = (CorruptMessage.code(), NotLeaderOrFollower.code());
     assert_eq!(answers, [refused, sent_back, refused, sent_back, 0]);
 }
 
@@ -63,7 +65,6 @@ fn a_leader_that_returns_waits_anew_for_an_earlier_batch() {
     let mut cluster = with_a_new_leader();
     assert_eq!(cluster.produce_in_sequence(2, UNKNOWN, 1), Err(NotLeaderOrFollower));
     cluster.elect(0, 1);
-    cluster.pass(3 * SECOND);
     cluster.elect(0, 2);
     let answers = [1, 0, 1].map(|sequence| cluster.produce_in_sequence(2, UNKNOWN, sequence));
     assert_eq!(answers, [Err(NotLeaderOrFollower), Ok(1), Ok(2)]);
@@ -79,16 +80,11 @@ fn the_wait_for_a_gap_begins_anew_however_late_a_part_of_it_is_filled() {
 }
 
 #[test]
-fn a_gap_that_no_retry_fills_is_real() {
+fn a_gap_that_the_first_retry_does_not_fill_is_real() {
     let mut cluster = with_a_new_leader();
     let mut twice = |producer| [7, 7].map(|sequence| cluster.produce_in_sequence(2, producer, sequence));
-    assert_eq!(twice(KNOWN), [Err(NotLeaderOrFollower); 2]);
-    assert_eq!(twice(UNKNOWN), [Err(NotLeaderOrFollower); 2]);
-    for error in [NotLeaderOrFollower, OutOfOrderSequenceNumber] {
-        cluster.pass(SECOND);
-        assert_eq!(cluster.produce_in_sequence(2, KNOWN, 7), Err(error));
-    }
-    assert_eq!(cluster.produce_in_sequence(2, UNKNOWN, 7), Ok(1), "the log may have forgotten this producer");
+    assert_eq!(twice(KNOWN), [Err(NotLeaderOrFollower), Err(OutOfOrderSequenceNumber)]);
+    assert_eq!(twice(UNKNOWN), [Err(NotLeaderOrFollower), Ok(1)], "the log may have forgotten this producer");
 }
 
 #[test]
@@ -151,7 +147,11 @@ fn a_transaction_can_be_aborted_if_a_new_replica_has_no_memory_for_its_deleted_b
         assert_eq!([0, 1].map(|nth| send(&mut cluster, 1, nth, 12)), [0, 0]);
         assert_eq!(cluster.delete_records(1, 0, deleted_end), Ok(deleted_end));
         cluster.move_to(2);
-        cluster.until("it stops asking for retries", |it| send(it, 2, sequence, version) != NotLeaderOrFollower.code());
-        assert_eq!(send(&mut cluster, 2, sequence, version), TransactionAbortable.code());
+        let mut code = 0;
+        cluster.until("it stops asking for retries", |it| {
+            code = send(it, 2, sequence, version);
+            code != NotLeaderOrFollower.code()
+        });
+        assert_eq!(code, TransactionAbortable.code());
     }
 }

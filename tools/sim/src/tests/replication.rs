@@ -124,17 +124,27 @@ fn a_follower_that_was_down_for_long_catches_up_and_rejoins_the_isr() {
 }
 
 #[test]
-fn a_replaced_leader_answers_waiting_producers_with_not_leader() {
+fn a_replaced_leader_acknowledges_only_what_its_successor_has() {
     let mut cluster = Cluster::ready(1, &[1, 1, 1]);
     let [next, leader, follower] = cluster.controller_and_others();
     cluster.create_topic(1, &[leader, follower, next], &[]);
     cluster.produce_batch(leader, 0, 1);
     cluster.cut_one_way(leader, follower);
-    let waiting = cluster.begin_produce(leader, 0, &[b"some"], ALL);
+    let inherited = cluster.begin_produce(leader, 0, &[b"some"], ALL);
     cluster.pass(20 * MS);
     cluster.elect(0, next);
-    assert_eq!(cluster.finish(waiting), Err(NotLeaderOrFollower));
+    assert_eq!(cluster.finish(inherited), Ok(1));
     cluster.heal();
+    cluster.until_equal(0);
+
+    cluster.elect(0, leader);
+    cluster.cut_one_way(leader, follower);
+    let lacking = cluster.begin_produce(leader, 0, &[b"other"], ALL);
+    cluster.pass(20 * MS);
+    cluster.elect(0, follower);
+    cluster.heal();
+    assert_eq!(cluster.finish(lacking), Err(NotLeaderOrFollower));
+    cluster.elect(0, next);
     cluster.until_equal(0);
     assert!(cluster.leads(next, 0) && !cluster.leads(leader, 0));
 }

@@ -107,7 +107,7 @@ fn a_leader_that_is_stopped_drops_what_it_could_not_replicate() {
     assert_eq!(cluster.produce(leader, 0, b"uncommitted", LEADER), Ok(1));
     cluster.begin_stop(leader);
     cluster.until("the leader may leave", |it| it.image().brokers()[&model::BrokerId(leader)].fenced);
-    cluster.pass(SECOND / 10);
+    cluster.until_led(successor, 0);
     cluster.heal();
     cluster.until_stopped(leader);
     assert_eq!(cluster.produce(successor, 0, b"other", ALL), Ok(1));

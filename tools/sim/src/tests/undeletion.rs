@@ -42,10 +42,14 @@ fn a_producer_that_begins_again_at_0_loses_no_record_and_a_retry_adds_none() {
         (0..count).for_each(|sequence| _ = send(&mut cluster, sequence, 1).expect("it is in order"));
         let id = delete(&mut cluster);
         undelete(&mut cluster, id);
-        // A new leader would first ask for a retry.
-        cluster.pass(60 * SECOND);
         if count > 1 {
             assert_eq!(send(&mut cluster, count - 1, 1), Ok(-1));
+        }
+        if first > 0 {
+            assert_eq!(
+                send(&mut cluster, first, timestamp_ms),
+                Err(kafka_protocol::ResponseError::NotLeaderOrFollower)
+            );
         }
         assert_eq!([0, 0, 1, 2].map(|nth| send(&mut cluster, first + nth, timestamp_ms)), [0, 0, 1, 2].map(Ok));
     }
@@ -123,14 +127,14 @@ fn batches_that_overtake_a_new_batch_0_are_stored_behind_it() {
 }
 
 #[test]
-fn a_refused_sequence_number_delays_no_batch_once_it_is_acknowledged() {
+fn the_first_new_batch_after_an_undeletion_costs_one_retry() {
     let mut cluster = alone(&[]);
     send_from(&mut cluster, 0, &["old"; 3]);
     let id = delete(&mut cluster);
     undelete(&mut cluster, id);
     assert_eq!(send_once(&mut cluster, 2, "refused"), None);
     assert_eq!(send_once(&mut cluster, 2, "old"), Some(2));
-    assert_eq!(send_once(&mut cluster, 3, "new"), Some(3));
+    assert_eq!([3, 3, 4].map(|sequence| send_once(&mut cluster, sequence, "new")), [None, Some(3), Some(4)]);
 }
 
 /// No coordinator would ever end that transaction.

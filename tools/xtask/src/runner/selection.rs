@@ -34,6 +34,7 @@ pub(super) const BLACK_BOX_OF_TEST: &[&str] = &[
     "machine::an_idle_broker",
     "released::the_current_broker",
     "security::acls::",
+    "security::defaults::",
     "security::sasl::",
     "start::",
     "transactions::",

@@ -30,6 +30,9 @@ pub struct Counters {
     pub followers: BTreeMap<i32, FollowerCounters>,
     /// What the broker says about links that delay its writes now.
     pub link_troubles: Vec<String>,
+    /// What the broker says about file systems that can lose flushed records.
+    #[serde(default)]
+    pub durability_risks: Vec<String>,
     /// The number of partitions that this broker leads, and in which a replica is out of sync now.
     pub under_replicated_partitions: usize,
     /// The number of requests after which a client had to pause because of a quota.

@@ -52,6 +52,7 @@ pub(super) fn read_all(shared: &Shared, process_id: &str, pauses: Option<Times>)
         }),
         followers,
         link_troubles,
+        durability_risks: crate::report::troubles::durability_risks(shared.config.process.node_id.0, &shared.metrics),
         under_replicated_partitions,
         throttled_requests: shards.iter().map(|shard| shard.throttled.get()).sum(),
         throttled_ns_by_client_id: lock(&shared.reporter).load_window.throttled_ns_by_client_id(),

@@ -20,11 +20,11 @@ pub(super) fn section(view: &View<'_>) -> Html {
     html! {
         (list(view, &acls.rows, &pages(&acls, |page| query.link(page))))
         p .note {
-            @if security.has_authorizer {
+            @if let Some(authorizer) = security.authorizer_in(view.image) {
                 "A denial wins over a permission, and super users need no ACL. A resource without any ACL is "
-                @if security.allows_without_acl { "open to every client." } @else { "closed to all other users." }
+                @if authorizer.allows_without_acl { "open to every client." } @else { "closed to all other users." }
             } @else {
-                "Every client may do everything, because " code { "authorizer.class.name" } " is not set on this broker."
+                "Every client may do everything, because " code { "authorizer.class.name" } " is not set."
             }
         }
     }
@@ -33,11 +33,11 @@ pub(super) fn section(view: &View<'_>) -> Html {
 pub(super) fn of_topic(view: &View<'_>, name: &str) -> Html {
     let found = view.image.acls().iter().filter(|acl| acl.resource_type == ResourceType::Topic && acl.covers(name));
     let acls = Excerpt::page(found.collect(), 0, PAGE_ROWS);
-    html! { @if view.config.security.has_authorizer { (list(view, &acls.rows, &extent(&acls))) } }
+    html! { @if view.config.security.authorizer_in(view.image).is_some() { (list(view, &acls.rows, &extent(&acls))) } }
 }
 
 fn list(view: &View<'_>, acls: &[&Acl], note: &Html) -> Html {
-    if !view.config.security.admin_asks_password {
+    if view.config.security.admin_asks_password != Some(true) {
         let why = html! {
             p .note { "The page shows ACLs only if " code { "admin.authentication" } " is set. Run " code { "chronik acl list" } "." }
         };

@@ -30,14 +30,14 @@ pub(super) fn sections(view: &View<'_>) -> Html {
             (topics_table(&busiest.topics))
             (shards_table(&busiest.shards))
         }
-        @if !view.config.security.admin_asks_password {
+        @if view.config.security.admin_asks_password != Some(true) {
             p .note { "The page shows users only if " code { "admin.authentication" } " is set. Run " code { "chronik top" } "." }
         }
     }
 }
 
 fn clients_table(view: &View<'_>, busiest: &Busiest) -> Html {
-    let shows_users = view.config.security.admin_asks_password;
+    let shows_users = view.config.security.admin_asks_password == Some(true);
     let rows = busiest.clients.iter().map(|ClientRates { client, usage }| {
         html! {
             td .name { @if let Some(id) = &client.client_id { bdi { (id) } } @else { em { "other ids" } } }

@@ -11,6 +11,7 @@ use config::topic::{effective, is_importing};
 use extensions::trouble::{Kind, Severity, Trouble};
 use maud::{Html, html};
 use metadata::image::{Broker, Image, Topic};
+use model::BrokerId;
 
 use super::View;
 use super::query::Tab;
@@ -39,6 +40,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     }
     let config = Running::of(view.config, view.image, view.me).broker();
     found.extend(high_min_isr_trouble(view.image, &config));
+    found.extend(of_single_replicas(view.image));
     found.extend(domains::troubles(view.image, &config));
     let is_paused = view.config.balancer_settings().is_paused(view.image);
     found.extend(is_paused.then(|| Kind::BalancerPaused.found("A move by hand has paused the balancer".into())));
@@ -52,6 +54,18 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
         found.push(Kind::MixedBuilds.found("The brokers run different builds".into()));
     }
     found.extend(view.disagreements.iter().map(of_disagreement));
+    // An earlier build declares no authorizer, although it has one.
+    let is_of_this_build = |(broker, _): &(BrokerId, _)| builds.len() == 1 || *broker == view.me;
+    let overruled = view.answers().filter(is_of_this_build).filter(|it| view.image.overrules_authorizer_of(it.0));
+    found.extend(overruled.map(|(BrokerId(broker), _)| {
+        let what = format!("Broker {broker} has laxer settings for ACLs than others, and applies theirs");
+        Kind::SettingsDiffer
+            .trouble(what, "Give all brokers the same authorizer.class.name and allow.everyone.if.no.acl.found.")
+    }));
+    if view.config.security.authorizer_in(view.image).is_none() && view.image.acls().iter().next().is_some() {
+        let what = "ACLs are stored, but no authorizer applies them".to_owned();
+        found.push(Kind::AclsVoid.trouble(what, "Set authorizer.class.name, or every client may do everything."));
+    }
     found.sort_by_key(Trouble::rank);
     found
 }
@@ -71,6 +85,14 @@ fn high_min_isr_trouble(image: &Image, config: &BrokerConfig) -> Option<Trouble>
         Kind::MinIsrHigh
             .found(format!("Writes need every replica of {topics}, such as {example}, because of min.insync.replicas")),
     )
+}
+
+fn of_single_replicas(image: &Image) -> Option<Trouble> {
+    image.replication_defaults().filter(|defaults| defaults.replication_factor > 1)?;
+    let has_single = |topic: &Topic| topic.partitions.values().any(|partition| partition.replicas.len() == 1);
+    let names = Vec::from_iter(image.listed_topics().filter(|topic| has_single(topic)).map(|topic| &topic.name));
+    let (example, topics) = (names.iter().min_by_key(|name| name.starts_with("__"))?, count(names.len(), "topic"));
+    Some(Kind::SingleReplicas.found(format!("Only one broker has the records of {topics}, such as {example}")))
 }
 
 fn of_deleted_topics(image: &Image) -> Option<Trouble> {

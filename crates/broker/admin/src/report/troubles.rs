@@ -26,6 +26,12 @@ const TRANSACTION_AGE_SECONDS: i64 = 900;
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const EXPIRY_CRITICAL_SECONDS: i64 = 86_400;
 
+/// A sentence for each file system that can lose flushed records.
+pub(crate) fn durability_risks(me: i32, metrics: &Metrics) -> Vec<String> {
+    let risks = metrics.directories.get().into_iter().flatten().filter_map(|dir| dir.durability_risk.get());
+    std::collections::BTreeSet::from_iter(risks).into_iter().map(|risk| format!("On broker {me}, {risk}")).collect()
+}
+
 pub(super) fn find(
     BrokerId(me): BrokerId,
     report: &Report,
@@ -62,6 +68,7 @@ pub(super) fn find(
             found.push(kind.trouble(format!("{name} is {share} full"), make_room));
         }
     }
+    found.extend(durability_risks(me, metrics).into_iter().map(|what| Kind::NotDurable.found(what)));
     if sum(|shard| &shard.disk_trouble) > 0 {
         found.push(Kind::DiskUnusable.found(format!("A disk of broker {me} stalls, is full or cannot be read")));
     }
@@ -139,6 +146,14 @@ pub(super) fn find(
     }
     if metrics.metadata.duplicate_refused.get() > 0 {
         found.push(Kind::CloneRefused.found(format!("Broker {me} has refused a clone of another broker")));
+    }
+    let error_ms = metrics.metadata.clock_error.get();
+    if error_ms != 0 {
+        let (error, side) =
+            (units::duration(error_ms.unsigned_abs() / 1000), if error_ms > 0 { "ahead" } else { "behind" });
+        found.push(
+            Kind::ClockWrong.found(format!("The clock of broker {me} is {error} {side}, by those of other brokers")),
+        );
     }
     if let stuck @ 1.. = metrics.metadata.balancer_stuck_replicas.get() {
         let what = format!("{} cannot leave a draining or lost broker", count(stuck, "replica"));

@@ -19,7 +19,7 @@ const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
 pub(crate) fn check_authorizer(context: &RequestContext) -> Result<(), Outcome> {
-    if context.broker.config.security.has_authorizer {
+    if context.broker.config.security.authorizer_in(&context.broker.image()).is_some() {
         return Ok(());
     }
     let message = "No Authorizer is configured on the broker: set authorizer.class.name, see docs/operate/security.md.";

@@ -81,6 +81,10 @@ impl Login {
         self.grant.get().is_some_and(|grant| grant.mechanism == mechanism)
     }
 
+    pub(crate) fn is_granted_by_password(&self) -> bool {
+        self.grant.get().is_some_and(|grant| matches!(grant.mechanism, Mechanism::Plain | Mechanism::Scram(_)))
+    }
+
     /// Whether the client's credentials were found to be wrong. The client itself learns that only after a delay.
     pub(crate) fn had_wrong_credentials(&self) -> bool {
         self.had_wrong_credentials.get()

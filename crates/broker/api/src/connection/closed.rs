@@ -63,7 +63,7 @@ impl CloseCause {
             | CloseCause::TooLarge { .. } => CloseReason::RequestTooLarge,
             CloseCause::Request(Close::RefusedWithoutAcks(_)) => CloseReason::BatchRefused,
             CloseCause::Request(Close::NoLogin | Close::LoginFailed) => CloseReason::LoginFailed,
-            CloseCause::Request(Close::LoginExpired) => CloseReason::LoginExpired,
+            CloseCause::Request(Close::LoginExpired | Close::UserDeleted) => CloseReason::LoginExpired,
             CloseCause::Request(Close::TooManyLogins) => CloseReason::TooManyLogins,
             CloseCause::Request(Close::Stopping) => CloseReason::Stopping,
             CloseCause::Request(Close::Stale | Close::Redirected) => CloseReason::Redirected,

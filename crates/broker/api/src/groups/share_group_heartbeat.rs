@@ -35,36 +35,35 @@ async fn handle_heartbeat(
 ) -> Result<ConsumerBeat, Refusal> {
     let broker = &context.broker;
     check_share_level(broker)?;
-    let read_config = || broker.config.broker.share_config(broker.image().group_configs(&request.group_id));
+    let group_id = request.group_id.clone();
+    let read_config = || broker.config.broker.share_config(broker.image().group_configs(&group_id));
+    let config = read_config();
     let ShareHeartbeatOutcome { beat, awaiting_start_offsets } =
-        send_to_coordinator(context, request.clone(), read_config(), Starts::new()).await?;
-    // Wait for the latest metadata before choosing start offsets. An application may set the group's offset reset to
-    // `earliest` through another broker, and join at once. With the outdated config, the group would skip records.
-    if awaiting_start_offsets.is_empty() || !broker.shard.cx.await_current_metadata().await {
+        send_to_coordinator(context, request.clone(), config, (Starts::new(), true)).await?;
+    if awaiting_start_offsets.is_empty() {
         return Ok(beat);
     }
-    let config = read_config();
     let query = StartQuery::First { first_offset: config.first_offset, reads_committed: config.reads_committed };
     let starts = broker
         .shard
         .find_share_starts(FindStarts(awaiting_start_offsets.into_iter().map(|id| (id, query)).collect()))
         .await;
-    if starts.is_empty() {
-        return Ok(beat);
-    }
+    // An application may set the group's offset reset to `earliest` through another broker, and join at once. With the
+    // outdated config, the group would skip records.
+    let are_confirmed = broker.shard.cx.await_current_metadata().await && read_config() == config;
     // Send the heartbeat again with the start offsets, but not as a join (epoch 0). A second join would bring back a
     // member that has left in the meantime.
     if request.member_epoch == 0 {
         request.member_epoch = beat.member_epoch;
     }
-    Ok(send_to_coordinator(context, request, config, starts).await?.beat)
+    Ok(send_to_coordinator(context, request, read_config(), (starts, are_confirmed)).await?.beat)
 }
 
 async fn send_to_coordinator(
     context: &RequestContext,
     request: ShareGroupHeartbeatRequest,
     config: ShareConfig,
-    starts: Starts,
+    (starts, are_starts_confirmed): (Starts, bool),
 ) -> Result<ShareHeartbeatOutcome, Refusal> {
     let broker = &context.broker;
     let group_id = request.group_id.clone();
@@ -82,6 +81,7 @@ async fn send_to_coordinator(
                 client_host: &client_host,
                 topics: topics.map(|names| names.iter().map(|name| name.as_str()).collect()),
                 starts,
+                are_starts_confirmed,
             };
             groups.share_heartbeat(now, ticket, &heartbeat, &Topics::of(image), &config, effects);
         });

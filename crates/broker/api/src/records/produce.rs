@@ -10,8 +10,8 @@ mod check;
 mod draft;
 mod handover;
 mod import;
-mod recent;
 mod recompress;
+mod refused;
 mod request;
 
 use std::future::Future;
@@ -39,8 +39,7 @@ use crate::{Close, Header, RequestContext, Session};
 use check::{Check, Found};
 use draft::Draft;
 use handover::{Handover, ShardCall, Slot};
-pub(crate) use recent::RecentProduces;
-use recent::RequestNumber;
+pub(crate) use refused::RefusedBatches;
 pub(crate) use request::Request;
 
 /// First version whose responses name the leader if it is another broker.
@@ -52,7 +51,6 @@ const REDIRECT_DELAY_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Pending {
     broker: Rc<Broker>,
     session: Rc<Session>,
-    number: RequestNumber,
     header: Header,
     /// With acks=0 there is no response. The request waits all the same, so that it holds its memory until its batches
     /// are flushed.
@@ -119,7 +117,7 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     let mut check = Check::new(context, &request, received);
     let acks = check.acks().unwrap_or(Acks::Leader);
     let deadline = received.after(timeout(request.timeout_ms));
-    let arrival = session.recent_produces.arrival(received);
+    let arrival = session.refused_batches.arrival(received);
     let mut handover = Handover::new(context, request.counts.partitions, acks, arrival, deadline);
     // The metadata of a new topic may arrive a moment later, so the request waits for it. If this batch were refused
     // and the next one accepted, their order would be wrong.
@@ -140,7 +138,9 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
             if let Err(mut refusal) = check.batch(&topic, key, index, batch, (&mut handover, blank)).await {
                 // The entry of a record is twenty times its least size, so only one batch gets many.
                 refusal.records.truncate(if draft.has_failures() { 1 } else { usize::MAX });
-                session.recent_produces.on_batch_refused(received);
+                if let Ok((_, partition, _)) = check::locate(&topic, key, index) {
+                    session.refused_batches.on_refused(partition);
+                }
                 if request.acks == 0 {
                     close = Some(acks_zero_close_reason(&topic, index, &refusal));
                 }
@@ -154,7 +154,6 @@ pub(crate) async fn start(context: &RequestContext, request: Request) -> Result<
     Ok(crate::Pending::Produce(Box::new(Pending {
         broker: broker.clone(),
         session: session.clone(),
-        number: session.recent_produces.on_handed_over(received),
         header,
         acks,
         close,
@@ -193,9 +192,6 @@ impl Pending {
                 }
             }
             self.calls.pop();
-        }
-        if self.errors.is_empty() && self.draft.as_ref().is_some_and(|draft| !draft.has_failures()) {
-            self.session.recent_produces.on_stored(self.number);
         }
         let Some(mut draft) = self.draft.take().filter(|_| self.acks != Acks::None) else {
             return Poll::Ready(self.take_close_reason().map_or(Ok(EncodedResponse::default()), Err));

@@ -56,7 +56,8 @@ impl Rig {
     /// As [`Rig::new`], with an authorizer that has no ACLs.
     pub(super) fn denying_all() -> Rig {
         let mut secured = config();
-        secured.security.has_authorizer = true;
+        secured.security.authorizer =
+            Some(metadata::image::Authorizer { super_users: Vec::new(), allows_without_acl: false });
         Rig::with_security_of(&secured)
     }
 

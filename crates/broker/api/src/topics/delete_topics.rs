@@ -52,7 +52,7 @@ pub(crate) async fn run(context: &RequestContext, request: DeleteTopicsRequest) 
         let ids = topics.iter().filter_map(|topic| if let TopicRef::Id(id) = topic { Some(*id) } else { None });
         broker.change_metadata(PurgeTopics { ids: ids.collect() }, wait).await
     } else if image.level() >= level::UNDELETE && broker.running(&image).broker().delete_topic_undo_ms > 0 {
-        broker.change_metadata(HideTopics { topics: topics.clone(), at_ms: broker.rt.wall_ms() }, wait).await
+        broker.change_metadata(HideTopics { topics: topics.clone(), at_ms: broker.shard.cx.wall_ms() }, wait).await
     } else {
         broker.change_metadata(DeleteTopics { topics: topics.clone() }, wait).await
     };

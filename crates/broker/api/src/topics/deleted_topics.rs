@@ -17,7 +17,7 @@ use crate::tags::{Refusal, json};
 /// The oldest deletion comes first.
 pub(crate) async fn list(context: &RequestContext, _: &[u8]) -> Result<Bytes, Refusal> {
     let (broker, image) = (&context.broker, context.broker.image());
-    let (undo_ms, wall_ms) = (broker.running(&image).broker().delete_topic_undo_ms, broker.rt.wall_ms());
+    let (undo_ms, wall_ms) = (broker.running(&image).broker().delete_topic_undo_ms, broker.shard.cx.wall_ms());
     let topics = image.hidden_topics().map(|topic| {
         let age_ms = topic.deleted_at_ms.map_or(0, |at_ms| wall_ms.saturating_sub(at_ms).max(0));
         DeletedTopic {

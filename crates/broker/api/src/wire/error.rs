@@ -119,7 +119,7 @@ impl KafkaCode for ProduceError {
     fn code(&self) -> Code {
         let error = match self {
             ProduceError::UnknownPartition => ResponseError::UnknownTopicOrPartition,
-            ProduceError::NotLeader => ResponseError::NotLeaderOrFollower,
+            ProduceError::NotLeader | ProduceError::Unexpected => ResponseError::NotLeaderOrFollower,
             // Producers retry this code, so they can move here just before the promotion.
             ProduceError::NotEnoughReplicas | ProduceError::Importing => ResponseError::NotEnoughReplicas,
             ProduceError::NotEnoughReplicasAfterAppend => ResponseError::NotEnoughReplicasAfterAppend,

@@ -178,6 +178,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         Request::ListReadable(_) => Decision { outcome: Reply::ListReadable(Vec::new()), changes: Vec::new() },
         Request::DescribeReplicas(_) => Decision { outcome: Reply::DescribeReplicas(Vec::new()), changes: Vec::new() },
         Request::DescribeSizes(_) => Decision { outcome: Reply::DescribeSizes(Vec::new()), changes: Vec::new() },
+        Request::TellTime(_) => Decision { outcome: Reply::TellTime(None), changes: Vec::new() },
         Request::DescribeQuorum(_) => Decision { outcome: Reply::DescribeQuorum(quorum()), changes: Vec::new() },
     }
 }

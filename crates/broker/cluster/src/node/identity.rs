@@ -10,6 +10,8 @@
 
 use std::time::Duration;
 
+use metadata::image::HistoryRelation;
+
 use super::{Node, NodeFailure};
 use crate::peer::hello::{Dismissal, Refusal};
 use crate::peer::status::{NodeStatus, StatusKey};
@@ -17,6 +19,9 @@ use crate::raft_log::origin;
 
 /// How long a broker shows that it has refused a duplicate.
 const DUPLICATE_SHOWN: Duration = Duration::from_secs(600);
+
+const REPLACED: &str = "this broker has run with another data directory meanwhile. Start it once more: it then joins with \
+                        this directory again, and fetches what it lacks";
 
 impl Node {
     pub fn status(&self) -> NodeStatus {
@@ -46,12 +51,20 @@ impl Node {
     pub(crate) async fn on_dialed(&self, raft_id: u64, refusal: Option<&Refusal>) {
         match refusal.and_then(|refusal| Some((refusal.dismissal.as_ref()?, refusal.reason.clone()))) {
             None => self.machine.borrow_mut().forget_disowning(raft_id),
-            Some((Dismissal::Removed(status), reason)) => {
-                let is_final = self.machine.borrow_mut().on_disowned(raft_id, status.as_deref());
-                if is_final {
-                    self.fail(NodeFailure::Removed(reason));
-                }
+            // The first such answer ends this process, once the marker is durable.
+            Some(_) if self.is_replaced.get() => {}
+            // A broker that has served clients was replaced on purpose, and one with another history has metadata to lose.
+            Some((Dismissal::Replaced(status), _))
+                if !self.is_settled.get() && status.relation_to(&self.image()) == HistoryRelation::Same =>
+            {
+                self.is_replaced.set(true);
+                self.fail(NodeFailure::Removed(match origin::mark_replaced(&self.disk, &self.dir).await {
+                    Ok(()) => REPLACED.to_owned(),
+                    Err(error) => format!("another data directory has replaced this one, and {error}"),
+                }));
             }
+            Some((Dismissal::Replaced(status), reason)) => self.on_removed(raft_id, Some(status), reason),
+            Some((Dismissal::Removed(status), reason)) => self.on_removed(raft_id, status.as_deref(), reason),
             // The controller decides between two processes that have both registered.
             Some((Dismissal::Duplicate, _)) if self.is_settled.replace(true) => {}
             Some((Dismissal::Duplicate, reason)) => {
@@ -62,6 +75,13 @@ impl Node {
             }
         }
         self.work.beat();
+    }
+
+    fn on_removed(&self, raft_id: u64, status: Option<&NodeStatus>, reason: String) {
+        let is_final = self.machine.borrow_mut().on_disowned(raft_id, status);
+        if is_final {
+            self.fail(NodeFailure::Removed(reason));
+        }
     }
 
     pub(crate) fn on_duplicate_refused(&self) {

@@ -184,8 +184,8 @@ impl Writer {
     fn snapshot_if_due(&mut self) {
         let applied = self.node.image().version();
         let due = self.wal.bytes() >= self.snapshot_due_bytes || applied - self.snapshot_index >= self.snapshot_entries;
-        let wanted = self.node.machine.borrow_mut().take_snapshot_wanted();
-        if !(due || wanted) || self.node.stopping.get() || self.node.snapshotting.get() {
+        let is_possible = !self.node.stopping.get() && !self.node.snapshotting.get();
+        if !is_possible || !(self.node.machine.borrow_mut().take_snapshot_wanted() || due) {
             return;
         }
         let begun = self.node.machine.borrow_mut().begin_snapshot();

@@ -99,6 +99,8 @@ pub struct Refusal {
 pub enum Dismissal {
     /// It is no member in the sender's metadata. The sender's status is missing before protocol version 7.
     Removed(Option<Box<NodeStatus>>),
+    /// As `Removed`, but its broker is a member with another data directory.
+    Replaced(Box<NodeStatus>),
     /// Another process runs with a copy of its data directory, and was there first.
     Duplicate,
 }
@@ -215,6 +217,8 @@ struct HelloReplyRecord {
     status: Option<Box<NodeStatus>>,
     #[prost(bool, tag = "56")]
     is_duplicate: bool,
+    #[prost(bool, tag = "57")]
+    is_replaced: bool,
 }
 
 impl SupportedRecord {
@@ -302,15 +306,21 @@ impl HelloReply {
             HelloReply::Refused(Refusal { reason, dismissal }) => HelloReplyRecord {
                 format: PEER_FORMAT,
                 refused: Some(reason.clone()),
-                is_removed: matches!(dismissal, Some(Dismissal::Removed(_))),
+                is_removed: matches!(dismissal, Some(Dismissal::Removed(_) | Dismissal::Replaced(_))),
+                is_replaced: matches!(dismissal, Some(Dismissal::Replaced(_))),
                 is_duplicate: *dismissal == Some(Dismissal::Duplicate),
-                status: if let Some(Dismissal::Removed(status)) = dismissal { status.clone() } else { None },
+                status: match dismissal {
+                    Some(Dismissal::Removed(status)) => status.clone(),
+                    Some(Dismissal::Replaced(status)) => Some(status.clone()),
+                    Some(Dismissal::Duplicate) | None => None,
+                },
                 ..HelloReplyRecord::default()
             },
             HelloReply::Welcome(welcome) => HelloReplyRecord {
                 format: welcome.format,
                 refused: None,
                 is_removed: false,
+                is_replaced: false,
                 is_duplicate: false,
                 status: welcome.status.clone(),
                 cluster_id: welcome.cluster_id.clone(),
@@ -329,7 +339,10 @@ impl HelloReply {
     pub fn from_bytes(bytes: &[u8]) -> Result<HelloReply, InvalidHello> {
         let record = HelloReplyRecord::decode(bytes).map_err(|error| InvalidHello(error.to_string()))?;
         if let Some(reason) = record.refused {
-            let removed = record.is_removed.then_some(Dismissal::Removed(record.status));
+            let removed = record.is_removed.then_some(match record.status {
+                Some(status) if record.is_replaced => Dismissal::Replaced(status),
+                status => Dismissal::Removed(status),
+            });
             let dismissal = removed.or(record.is_duplicate.then_some(Dismissal::Duplicate));
             return Ok(HelloReply::Refused(Refusal { reason, dismissal }));
         }

@@ -19,7 +19,7 @@
 //! | 11 | leaders tell coordinators where a share group begins |
 //! | 12 | followers grant the windows of replication streams |
 //! | 13 | heartbeats name the followers to which replication has stalled, and ask to shed leaderships |
-//! | 14 | heartbeats warn of slow and stalled disks, and their replies advise; brokers report each disk, and ask for sizes |
+//! | 14 | heartbeats warn of slow and stalled disks, and their replies advise; brokers report each disk, and ask for sizes and for the time; a former leader asks its successor which records are committed |
 
 use model::level;
 

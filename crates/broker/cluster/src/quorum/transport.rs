@@ -193,7 +193,12 @@ impl Transport {
                      or replaced. See docs/operate/rare-cases.md#using-an-old-disk-again",
                     image.cluster_id()
                 );
-                return Err(Refusal { reason, dismissal: Some(Dismissal::Removed(Some(Box::new(self.status())))) });
+                let status = Box::new(self.status());
+                let is_replaced =
+                    image.brokers().get(&hello.node).is_some_and(|it| it.directory_id != hello.directory_id);
+                let dismissal =
+                    if is_replaced { Dismissal::Replaced(status) } else { Dismissal::Removed(Some(status)) };
+                return Err(Refusal { reason, dismissal: Some(dismissal) });
             }
             // This broker's image is older than the binding.
             Some(Member { directory_id: None, .. }) if hello.introduction.as_ref().is_some_and(|it| it.is_bound) => {}

@@ -59,6 +59,35 @@ pub(crate) async fn mark_duplicate(disk: &Disk, dir: &Path) -> Result<(), DiskEr
     disk.replace_small(&duplicate_path(dir), &[]).await
 }
 
+/// Has the next start discard `dir`, and join the cluster anew. The marker lies beside `dir`.
+pub(crate) async fn mark_replaced(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
+    disk.replace_small(&replaced_path(dir), &[]).await
+}
+
+/// Discards `dir` if it is marked as replaced, and returns whether it is. Call [`on_joined_anew`] before it is used again.
+///
+/// # Errors
+/// A disk operation failed.
+pub async fn discard_if_replaced(disk: &Disk, dir: &Path) -> Result<bool, DiskError> {
+    let is_replaced = disk.exists(&replaced_path(dir)).await?;
+    // The cluster may have refused the directory since, because its broker runs elsewhere.
+    if is_replaced && disk.exists(dir).await? && !disk.exists(&duplicate_path(dir)).await? {
+        disk.remove_dir_all(dir).await?;
+    }
+    Ok(is_replaced)
+}
+
+/// # Errors
+/// A disk operation failed.
+pub async fn on_joined_anew(disk: &Disk, dir: &Path) -> Result<(), DiskError> {
+    disk.remove(&replaced_path(dir)).await?;
+    disk.sync_dir(dir.parent().unwrap_or(dir)).await
+}
+
+fn replaced_path(dir: &Path) -> PathBuf {
+    dir.with_extension("replaced")
+}
+
 async fn markers(disk: &Disk, dir: &Path) -> Result<Vec<PathBuf>, DiskError> {
     let entries = disk.list(dir).await?;
     Ok(entries.iter().filter(|entry| entry.name.starts_with(ORIGINAL)).map(|entry| dir.join(&entry.name)).collect())

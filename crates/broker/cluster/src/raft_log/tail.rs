@@ -147,7 +147,11 @@ impl Tail {
         self.snapshot = Some(snapshot);
     }
 
-    /// Whether a follower needed a snapshot that did not exist.
+    pub(crate) fn want_snapshot(&self) {
+        self.snapshot_wanted.set(true);
+    }
+
+    /// Whether a follower needed a snapshot that did not exist, or the log has an outdated credential.
     pub(crate) fn snapshot_is_wanted(&self) -> bool {
         self.snapshot_wanted.get()
     }
@@ -212,7 +216,7 @@ impl Storage for Tail {
         // follower ignores a snapshot from before it was admitted.
         let needed = request_index.max(self.truncated.0).max(Member::admitted_at(to).unwrap_or(0));
         let Some(held) = self.snapshot.as_ref().filter(|held| held.index >= needed) else {
-            self.snapshot_wanted.set(true);
+            self.want_snapshot();
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
         };
         let mut snapshot = Snapshot { data: held.image.clone(), ..Snapshot::default() };

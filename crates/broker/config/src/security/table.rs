@@ -55,13 +55,16 @@ settings! {
         /// The file for the audit log: logins, denials and changes, one JSON object a line.
         audit_log_file: Option<String> = "audit.log.file", PATH, None;
         /// Turns on mutual TLS between brokers, with the stores of `peer.ssl.*`. With `prefer`, connections without TLS
-        /// still work.
-        peer_tls: String = "peer.tls", Kind::OneOf(&["off", "prefer", "require"]), Some("off");
+        /// still work. It is off by default, but a broker that checks its clients needs a value, unless its peer port
+        /// is on loopback.
+        peer_tls: Option<String> = "peer.tls", Kind::OneOf(&["off", "prefer", "require"]), None;
         /// A peer's certificate must have one of these subject alternative names, separated by commas. By default any
         /// name is allowed.
         peer_ssl_allowed_names: String = "peer.ssl.allowed.names", TEXT, Some("");
         /// With `basic`, the admin listener asks for the name and password of a user, except on `/live` and `/ready`.
-        admin_authentication: String = "admin.authentication", Kind::OneOf(&["none", "basic"]), Some("none");
+        /// With `none`, it shows everything to everyone. By default, a broker that checks its clients shows the names
+        /// of topics and groups only to a user.
+        admin_authentication: Option<String> = "admin.authentication", Kind::OneOf(&["none", "basic"]), None;
     }
 }
 

@@ -41,7 +41,11 @@ fn a_listener_inherits_what_it_does_not_set() {
     std::assert_matches!(one.client_auth, ClientAuth::Required(_));
     assert_eq!((other.files().len(), &other.client_auth), (0, &ClientAuth::None));
     assert_eq!(outside.sasl.as_ref().unwrap().mechanisms, [Mechanism::Plain]);
-    assert_eq!(config.security.super_users, ["User:CN=a,O=b", "User:c"]);
+    let authorizer = [("CHRONIK_AUTHORIZER_CLASS_NAME", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")];
+    assert_eq!(
+        load_with(TWO, &authorizer).unwrap().security.authorizer.unwrap().super_users,
+        ["User:CN=a,O=b", "User:c"]
+    );
 }
 
 #[test]
@@ -85,6 +89,26 @@ fn acls_with_an_open_peer_listener_are_doubted() {
     let doubts = |text: &str| Vec::from_iter(load_with(text, &[]).unwrap().doubts().iter().map(|it| it.name));
     assert!(doubts(text).is_empty());
     assert_eq!(doubts(&format!("{text}raft-addr = '127.0.0.1:1'\npeers = '2@localhost:2'")), ["peer.tls"]);
+}
+
+#[test]
+fn a_broker_that_checks_its_clients_needs_a_word_on_an_outer_peer_port() {
+    let text = "listeners = 'SASL_PLAINTEXT://10.0.0.1:1'\nraft-addr = '0.0.0.0:2'\npeers = '2@10.0.0.2:2'\n";
+    assert!(load_with(text, &[]).unwrap_err().contains("Set peer.tls=require"));
+    assert!(load_with(&format!("{text}'peer.tls' = 'off'"), &[]).is_ok());
+    assert!(load_with(&text.replace("SASL_", ""), &[]).is_ok());
+}
+
+#[test]
+fn the_variables_of_the_image_rank_below_the_file() {
+    let image = [("CHRONIK_FALLBACK_DATA_DIR", "/image"), ("CHRONIK_FALLBACK_BIND_ADDR", "0.0.0.0")];
+    let loaded = |text| {
+        let process = load_with(text, &image).unwrap().process;
+        format!("{} {}", process.data_dir.display(), process.kafka_bind())
+    };
+    assert_eq!(loaded(""), "/image 0.0.0.0:9092");
+    assert_eq!(loaded("data-dir = '/own'\nbind-addr = '127.0.0.1'"), "/own 127.0.0.1:9092");
+    assert_eq!(loaded("listeners = 'SASL_PLAINTEXT://10.0.0.1:1'"), "/image 10.0.0.1:1");
 }
 
 #[test]

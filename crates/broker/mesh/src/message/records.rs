@@ -1,7 +1,6 @@
 //! The calls that write, read, find and delete records for clients, and their outcomes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::PartitionMetrics;
@@ -22,31 +21,27 @@ pub struct ShardProduce {
     pub parts: Vec<ProducePart>,
 }
 
-/// When a produce request came, and what has become of the requests before it on its connection. A request is known by
-/// the time at which it was received.
+/// See [`super::ShardRequest::AwaitInherited`]. It also goes between brokers.
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
+pub struct AwaitInherited {
+    pub partition: PartitionId,
+    /// The former leader's.
+    pub leader_epoch: LeaderEpoch,
+    /// The end of the records about which it asks.
+    pub end_offset: i64,
+}
+
+/// Where a produce request came from, and when.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
     pub connection: ConnectionId,
     /// When the request's last byte was read.
     pub received: Monotonic,
-    /// The oldest request that is not known to be stored, among those that a producer may have in flight with this one.
-    pub unstored_since: Option<Monotonic>,
-    /// The last request with a batch that the connection has refused, and that no shard has seen.
-    pub refused_at: Option<Monotonic>,
 }
 
 /// Tells the connections of one producer apart, by when their first produce requests were received.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub Monotonic);
-
-impl Arrival {
-    /// Whether the client may have sent this request before it had the response to one that was received `at` that time.
-    pub fn may_be_in_flight_with(&self, at: Monotonic) -> bool {
-        /// Covers clients that use several connections, or have more requests in flight than usual.
-        const RESPONSE_TIME_MAX: Duration = Duration::from_secs(10);
-        self.unstored_since.is_some_and(|since| since <= at) || self.received.since(at) < RESPONSE_TIME_MAX
-    }
-}
 
 /// One validated batch for one partition.
 pub struct ProducePart {
@@ -57,6 +52,8 @@ pub struct ProducePart {
     pub header: BatchHeader,
     /// Set exactly if the batch is transactional.
     pub transaction: Option<super::InTransaction>,
+    /// The connection has refused its previous batch for this partition, and no shard has seen that.
+    pub follows_refusal: bool,
 }
 
 pub type ProduceOutcome = Result<Acknowledged, ProduceError>;
@@ -68,6 +65,9 @@ pub enum ProduceError {
     UnknownPartition,
     #[error("not the leader")]
     NotLeader,
+    /// The batch may have overtaken an earlier one of its producer, which must send both again.
+    #[error("an earlier batch may be missing: send the batches again, in their order")]
+    Unexpected,
     /// Fewer replicas are in sync than `min.insync.replicas`; nothing was written.
     #[error("too few replicas are in sync")]
     NotEnoughReplicas,

@@ -36,6 +36,10 @@ impl Assigner {
         let closing = ids.filter(|id| self.cx.owns(topic, *id)).map(|id| self.close(topic, id, why));
         self.run_all(closing, ROLE_CHANGES_MAX).await;
         self.cx.view.forget_topic(topic.id);
+        if why == Gone::TopicDeleted {
+            // Any journal may have its records, because replicas move and the number of shards changes.
+            self.logs.dirs.working().for_each(|dir| dir.on_topic_purged());
+        }
     }
 
     /// Closes those of the `changed` partitions that `image` lacks: a recovery of the metadata has lost their creation.
@@ -51,6 +55,12 @@ impl Assigner {
     /// Closes a partition, and leaves its files to the backlog.
     pub(super) async fn close(&self, topic: &Arc<Topic>, id: PartitionId, why: Gone) {
         self.followers.cancel_truncation(id).await;
+        if why == Gone::Moved && self.replicas.table().leader(id).is_some() {
+            self.with_role(id, |role, effects| {
+                self.resign(id, role, effects);
+                *role = Role::without_leader(role.leader_epoch(), *role.offsets(), self.cx.config.injected);
+            });
+        }
         let disposal = disposal(why, topic.partition(id.partition), self.replicas.table().get(id));
         if let Disposal::SetAside(_) = disposal {
             self.with_role(id, |role, effects| {

@@ -3,7 +3,7 @@
 //! *Invariants*: the order of the rows and the encoding of their types are part of the protocol between brokers: see
 //! [`metadata::request::wire`].
 
-use mesh::message::WriteMarker;
+use mesh::message::{AwaitInherited, WriteMarker};
 use model::PartitionId;
 use model::share::{FindStarts, LoadProgress, Loaded, ProgressError, Start, Starts, StoreProgress};
 use model::transaction::{Enlist, EnlistError, Enlisted};
@@ -70,14 +70,20 @@ calls! {
     StoreProgress((PartitionId, Vec<StoreProgress>)) -> Option<Stored> = serve_store, since 10;
     LogOffsets(Vec<PartitionId>) -> LogOffsets = serve_offsets, since 10;
     FindStarts(FindStarts) -> Starts = serve_share_starts, since 11;
+    AwaitInherited(AwaitInherited) -> Option<i64> = serve_inherited, since 14;
 }
 
 impl Question {
     /// The answer to assume if the other broker runs an earlier release that lacks this call. `None` if the call simply
     /// fails then.
     pub(super) fn answer_of_earlier_build(&self) -> Option<Answer> {
-        let Question::FindStarts(FindStarts(parts)) = self else { return None };
-        Some(Answer::FindStarts(parts.iter().map(|(id, _)| (*id, Start::Deferred)).collect()))
+        match self {
+            Question::FindStarts(FindStarts(parts)) => {
+                Some(Answer::FindStarts(parts.iter().map(|(id, _)| (*id, Start::Deferred)).collect()))
+            }
+            Question::AwaitInherited(_) => Some(Answer::AwaitInherited(Some(0))),
+            _ => None,
+        }
     }
 }
 

@@ -87,7 +87,7 @@ impl<M: Machine> Coordinator<M> {
         records: &[Record],
         transaction: Option<Producer>,
     ) -> Result<i64, WriteError> {
-        let mut batch = records.iter().fold(BatchBuilder::new(all.cx.rt.wall_ms()), |batch, Record { key, value }| {
+        let mut batch = records.iter().fold(BatchBuilder::new(all.cx.wall_ms()), |batch, Record { key, value }| {
             batch.with(NewRecord { key: Some(key), value: value.as_deref(), ..NewRecord::default() })
         });
         if let Some(producer) = transaction {

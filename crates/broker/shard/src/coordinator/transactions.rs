@@ -136,7 +136,7 @@ impl TransactionCoordinators {
     pub(crate) fn update_metrics(&self) {
         let all = self.all();
         let summaries: Vec<_> = all.iter().map(|it| it.state.borrow().machine.summary()).collect();
-        let (metrics, wall_ms) = (&self.cx.metrics, self.cx.rt.wall_ms());
+        let (metrics, wall_ms) = (&self.cx.metrics, self.cx.wall_ms());
         metrics.transactional_ids.set_size(summaries.iter().map(|summary| summary.ids).sum());
         metrics.transactions_open.set_size(summaries.iter().map(|summary| summary.open).sum());
         let started_ms = summaries.iter().filter_map(|summary| summary.oldest_started_ms).min().unwrap_or(wall_ms);

@@ -235,6 +235,7 @@ impl Followers {
         let now = self.cx.rt.now();
         following.on_leader_offsets(now);
         if has_batches {
+            stream.delivered_at.set(Some(now));
             let mut latest = replica.log.epochs().latest();
             for span in batches.iter().filter(|span| Some(span.leader_epoch) > latest.replace(span.leader_epoch)) {
                 let begin = EpochChange::Begin { epoch: span.leader_epoch, start_offset: span.base_offset };
@@ -243,7 +244,7 @@ impl Followers {
             let appended =
                 match replica.dir.is_at_limit() && self.logs.full_disk_remedies.may_pause(id) && !batches.is_empty() {
                     true => Err(FollowError::Append(AppendError::NoSpace)),
-                    false => replica.log.append_as_follower(&entry.records, self.cx.rt.cached_wall_ms(now)),
+                    false => replica.log.append_as_follower(&entry.records, self.cx.wall_ms_at(now)),
                 };
             following.follower.on_appended(LogEndOffset(replica.log.offsets().log_end_offset));
             if self.cx.config.injected.acknowledge_unflushed.is_on() {

@@ -33,8 +33,13 @@ impl Followers {
     /// replicate. The proof that those records were never committed is only in memory. After a restart, the broker
     /// would have to set them aside as possibly lost data, and alert the operator.
     pub(crate) async fn await_truncations(&self, deadline: Monotonic) {
-        let deadline = deadline.min(self.cx.rt.now().after(TRUNCATION_WAIT_AT_STOP));
         let mut backoff = limits::TRUNCATE_BACKOFF;
+        // A leader that still sends records to its successor is about to become such a follower.
+        let hands_over = |replica: &LocalReplica| matches!(&replica.role, Role::Leader(it) if it.successor.is_some());
+        while self.cx.rt.now() < deadline && self.replicas.table().iter().any(hands_over) {
+            self.cx.rt.sleep(backoff.pause()).await;
+        }
+        let deadline = deadline.min(self.cx.rt.now().after(TRUNCATION_WAIT_AT_STOP));
         while self.cx.rt.now() < deadline && self.replicas.table().iter().any(may_have_uncommitted_tail) {
             self.cx.rt.sleep(backoff.pause()).await;
         }

@@ -183,7 +183,7 @@ impl Followers {
                 }
                 let replica = table.get_mut(id).ok_or_else(|| NotOpened::Failed("it is gone".into()))?;
                 let tail = self.tail_of(replica, to);
-                match replica.log.truncate_plan(to.0, tail, self.cx.rt.wall_ms()) {
+                match replica.log.truncate_plan(to.0, tail, self.cx.wall_ms()) {
                     Ok(plan) => {
                         self.replicas.states.set_truncation_stage(id, Some(TruncationStage::HasBegun));
                         replica.dir.recovery.note(id, lowered(replica.checkpoint(), to.0));

@@ -12,7 +12,7 @@
 
 mod turn;
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,7 +23,6 @@ use model::{Monotonic, PartitionId};
 use storage::drive::Work;
 use storage::log::{CompactError, CompactionPlan, Log};
 
-use crate::age_clock::AgeClock;
 use crate::context::Context;
 use crate::log_dir::{LogDir, Step};
 use crate::logs::Logs;
@@ -44,14 +43,13 @@ pub(crate) struct Cleaner {
     cx: Rc<Context>,
     replicas: Rc<Replicas>,
     logs: Rc<Logs>,
-    clock: RefCell<AgeClock>,
     /// The logs whose last compaction failed: the length of the pause, and its end.
     failed: BTreeMap<PartitionId, (Duration, Monotonic)>,
 }
 
 impl Cleaner {
     pub(crate) fn new(cx: Rc<Context>, replicas: Rc<Replicas>, logs: Rc<Logs>) -> Cleaner {
-        Cleaner { cx, replicas, logs, clock: RefCell::default(), failed: BTreeMap::new() }
+        Cleaner { cx, replicas, logs, failed: BTreeMap::new() }
     }
 
     /// Runs for as long as the shard lives.
@@ -63,19 +61,15 @@ impl Cleaner {
         }
     }
 
-    fn wall_ms(&self) -> i64 {
-        self.clock.borrow_mut().read(self.cx.rt.now(), self.cx.rt.wall_ms())
-    }
-
     /// Compacts each log that is due. Returns whether any compaction was completed.
     async fn round(&mut self) -> bool {
-        let wall_ms = self.wall_ms();
+        let wall_ms = self.cx.expiry_ms();
         self.roll_overdue(wall_ms).await;
         self.failed.retain(|id, _| self.replicas.is_open(*id));
         let pausing = self.failed.iter().filter(|(_, (_, until))| *until > self.cx.rt.now());
         let mut skipped = pausing.map(|(id, _)| *id).collect();
         let mut has_compacted = false;
-        while let Some(id) = self.logs.maintain_and_choose_compaction(self.wall_ms(), &skipped) {
+        while let Some(id) = self.logs.maintain_and_choose_compaction(self.cx.expiry_ms(), &skipped) {
             skipped.insert(id);
             let Ok(dir) = self.logs.dir_of(id) else { continue };
             match self.compact(&dir, id).await {
@@ -107,7 +101,7 @@ impl Cleaner {
         let keys_bytes = self.logs.compaction_keys_bytes(id, bytes_max).ok_or(CompactError::Stopped)?;
         let turn = Turn::take(&self.cx, keys_bytes, budget_bytes).await.ok_or(CompactError::Stopped)?;
         let compacted = async {
-            let wall_ms = self.wall_ms();
+            let wall_ms = self.cx.expiry_ms();
             let secret = self.cx.rt.random_u128();
             let try_plan = || self.logs.plan_compaction(id, wall_ms, keys_bytes, secret);
             let mut planned = try_plan();
@@ -152,7 +146,7 @@ impl Cleaner {
         };
         let mut rest = Some(plan.read_keys(&pace).await?);
         while let Some(compaction) = rest {
-            let replacement = compaction.write_next(self.wall_ms(), &pace).await?;
+            let replacement = compaction.write_next(self.cx.expiry_ms(), &pace).await?;
             let removed_bytes = replacement.deleted().bytes;
             rest = self.logs.install(id, replacement).await?;
             self.cx.metrics.compacted(removed_bytes);

@@ -15,7 +15,6 @@ use storage::destroy::DeleteReason;
 
 use super::Housekeeping;
 use super::notices::{Notices, Sum};
-use crate::age_clock::AgeClock;
 
 /// Delay between startup and the first check, as in Kafka. It is also the check interval while a log lacks a resource,
 /// and the longest time for which a deleted topic's directories stay. A disk that is short of space waits for neither.
@@ -36,12 +35,11 @@ impl Housekeeping {
         let interval =
             Duration::from_millis(self.cx.config.broker.log_retention_check_interval_ms).max(CHECK_INTERVAL_MIN);
         let pause = interval.min(FIRST_CHECK);
-        let mut clock = AgeClock::default();
         let mut notices = Notices::default();
         let mut next_check = self.cx.rt.now().after(pause);
         loop {
             or(self.cx.rt.sleep(pause), self.shortage.notified()).await;
-            let wall_ms = clock.read(self.cx.rt.now(), self.cx.rt.wall_ms());
+            let wall_ms = self.cx.expiry_ms();
             self.remove_destroyed().await;
             if self.cx.rt.now() < next_check && !self.logs.has_resource_shortage() {
                 continue;

@@ -70,7 +70,7 @@ impl Leaders {
     fn tick(&self, due: Monotonic, controller_timeout: Duration) -> bool {
         let now = self.cx.rt.now();
         let frozen = Some(now.since(due)).filter(|late| *late >= limits::ISR_CHECK_INTERVAL);
-        let has_controller = self.cx.image().controller().is_some();
+        let has_controller = self.cx.image().controller().is_some() && !self.cx.view.has_lost_metadata_core();
         let streams = self.streams.borrow();
         let moved = Vec::from_iter(streams.iter().filter(|it| it.traffic.take_has_moved()).map(|it| it.broker));
         drop(streams);

@@ -2,13 +2,14 @@
 //!
 //! *Invariants*: if there is no journal, or no room in it, every log writes to its own file.
 //! *Not here*: its files (`storage::journal`), the flush cycle (`logs::flush`), which writes use it (`planner`),
-//! emptying it (`forget`).
+//! emptying it (`forget`), erasing it (`erase`).
 //!
 //! A shard takes over the journal files of the previous run at its start, or else creates them after 64 small writes.
 //! It divides its journal memory among its directories, with at least 4 MiB for each journal. If that is not enough
 //! for all, the first directories that receive small writes get the journals. Small writes are slower without a
 //! journal, or without `fallocate`.
 
+mod erase;
 mod forget;
 
 use std::cell::Cell;
@@ -48,6 +49,7 @@ pub(super) struct Journalling {
     missed: usize,
     /// Nothing new goes into the journal: it is being emptied.
     is_closed: bool,
+    erasure: erase::Schedule,
     /// The journal entries below this number were removed when the journal was last cleared.
     cleared_below_entry: u64,
     /// The replicas that have left this directory, each with the number of its newest journal entry, for as long as a
@@ -78,7 +80,7 @@ impl LogDir {
     /// Begins the journal's entry for a flush cycle with this many `small` writes.
     pub(crate) fn begin_entry(self: &Rc<Self>, small: usize) -> Option<Entry> {
         let journalling = &mut *self.journal.borrow_mut();
-        if small == 0 || journalling.is_closed || self.cx.is_stopping() {
+        if small == 0 || journalling.is_closed || journalling.erasure.is_zeroing || self.cx.is_stopping() {
             return None;
         }
         if let Stage::Missing = journalling.stage {
@@ -201,15 +203,15 @@ impl LogDir {
     }
 
     /// Reuses the journal files that the previous run has left, when the shard starts. The files are removed instead if
-    /// they are too large for the journal's memory budget, or at most half as large as new ones would be. They stay
-    /// unused if the budget has no room for another journal.
+    /// they are too large for the journal's memory budget, or at most half as large as new ones would be. They are
+    /// also removed if the budget has no room for another journal.
     pub(super) async fn reuse_journal_files(&self) {
         let sizes = self.new_journal_file_bytes().await.unwrap_or(0) / 2 + 1..=self.journal_budget.file_bytes;
         let secret = self.cx.rt.random_u64();
         let injected = self.cx.config.injected.log;
         match Journal::from_spares(&self.disk, self.path(), self.cx.id.0 as u32, sizes, secret, injected).await {
             Ok(Some(journal)) if self.journal_budget.take() => self.journal.borrow_mut().stage = Stage::Made(journal),
-            Ok(Some(journal)) => self.keep_files_for_reuse(journal).await,
+            Ok(Some(journal)) => self.give_up(journal, false).await,
             Ok(None) => {}
             Err(error) => tracing::warn!("cannot reuse the shard's journal, so it will create a new one: {error}"),
         }
@@ -222,14 +224,19 @@ impl LogDir {
         if self.clear_journal().await {
             let stage = std::mem::replace(&mut self.journal.borrow_mut().stage, Stage::Kept);
             if let Stage::Made(journal) = stage {
-                self.keep_files_for_reuse(journal).await;
+                let keeps_files = !self.journal.borrow().erasure.follows_purge();
+                self.give_up(journal, keeps_files).await;
             }
         }
     }
 
-    /// Turns the files of an empty journal into spare files, which the next start reuses without reading them.
-    async fn keep_files_for_reuse(&self, journal: Journal) {
-        if let Err(error) = journal.into_spares(&self.disk, self.path()).await {
+    /// Removes the files of an empty journal, or keeps them as spares, which the next start reuses without reading them.
+    async fn give_up(&self, journal: Journal, keeps_files: bool) {
+        let done = match keeps_files {
+            true => journal.into_spares(&self.disk, self.path()).await,
+            false => journal.remove(&self.disk, self.path(), self.cx.id.0 as u32).await,
+        };
+        if let Err(error) = done {
             tracing::warn!("the next start will read the shard's journal, although it is empty: {error}");
         }
     }

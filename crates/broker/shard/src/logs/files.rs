@@ -48,7 +48,7 @@ impl Logs {
     pub(crate) fn claim_for_repair(&self, id: PartitionId, base_offset: i64) -> Option<HeldLogFiles> {
         let table = &mut *self.replicas.table_mut();
         let replica = table.get_mut(id).filter(|_| !self.replicas.states.is_truncating(id))?;
-        let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.rt.wall_ms()) else {
+        let Some(files) = replica.log.claim_for_repair(base_offset, self.cx.wall_ms()) else {
             replica.dir.write_back_soon(id);
             return None;
         };

@@ -37,8 +37,7 @@ impl Logs {
         let mut opened = {
             let memory = &self.replicas.log_memory;
             let _memory = if home.is_made() { Some(memory.reserve_for_recovery().await) } else { None };
-            Log::open(&dir.disk, memory.read_cache(), memory.budgets(), home, config, known, self.cx.rt.wall_ms())
-                .await?
+            Log::open(&dir.disk, memory.read_cache(), memory.budgets(), home, config, known, self.cx.wall_ms()).await?
         };
         opened.log.reuse_segments(&dir.reuse);
         self.cx.metrics.recovered(opened.report.scanned_bytes, opened.report.torn.is_some());

@@ -135,7 +135,7 @@ impl Queues {
         let query = match first {
             FirstOffset::Latest => return Ok(end.offset),
             FirstOffset::Earliest => OffsetQuery::Earliest,
-            FirstOffset::Age { ms } => OffsetQuery::AtOrAfter(self.cx.rt.wall_ms().saturating_sub(ms).max(0)),
+            FirstOffset::Age { ms } => OffsetQuery::AtOrAfter(self.cx.wall_ms().saturating_sub(ms).max(0)),
         };
         Ok(find(query).await?.unwrap_or(end).offset)
     }

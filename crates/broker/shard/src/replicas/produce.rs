@@ -7,11 +7,12 @@
 mod early;
 mod enlisting;
 mod import;
+mod marks;
 mod original;
 mod own;
 mod pending;
-mod refusals;
 mod sequence;
+mod succession;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,12 +34,13 @@ use crate::context::Context;
 use crate::outbox::Outbox;
 use early::BatchAwaitingLeadership;
 pub(crate) use enlisting::EnlistRequest;
+use marks::{Marks, Sender};
 pub(crate) use original::RetryComparer;
 use original::RetryComparison;
 pub(crate) use own::ReplicationWaitPurpose;
 use pending::PendingCalls;
-use refusals::{Cause, Refusals};
-use sequence::{Decision, QuestionBeforeAppend, StoredBatchMatch};
+use sequence::{Decision, Judgement, QuestionBeforeAppend, StoredBatchMatch};
+use succession::Undecided;
 
 /// How long a produce waits for the next flush of its log, even if its request's timeout is shorter. An error would make
 /// the client send the records again, although a slow flush still makes them durable. A disk that hangs for longer than
@@ -71,8 +73,6 @@ enum Outcome {
     /// It is in the log, and its leader answers it.
     Stored,
     Ask(QuestionBeforeAppend),
-    /// It gets this transient error from the leader of this epoch, because it may have overtaken another.
-    SentBack(ProduceError, LeaderEpoch),
 }
 
 /// A shard's produce calls: the batches that wait to be appended, and the calls that wait for their answers. Its
@@ -86,7 +86,9 @@ pub(crate) struct Produces {
     /// For each producer in a partition, a batch that waits for the answer to a [`QuestionBeforeAppend`], and behind
     /// that batch the producer's later ones.
     held_until_answered: RefCell<BTreeMap<(PartitionId, ProducerId), Vec<IncomingBatch>>>,
-    refusals: RefCell<Refusals>,
+    marks: RefCell<Marks>,
+    /// Produces about which the next leaders must be asked.
+    pub(crate) undecided: Outbox<Undecided>,
     /// Partitions that the coordinators of transactions must confirm before a held batch is appended.
     pub(crate) enlist_requests: Outbox<EnlistRequest>,
     /// Held batches that the [`RetryComparer`] must compare with stored ones.
@@ -105,7 +107,7 @@ impl Replicas {
             arrival: call.arrival,
             deadline: call.deadline,
             now: begun,
-            now_ms: self.cx.rt.cached_wall_ms(begun),
+            now_ms: self.cx.wall_ms_at(begun),
             retry_comparison: None,
         };
         let key = self.produces.pending.insert_produce(parts, caller, call.arrival.received);
@@ -142,7 +144,8 @@ impl Produces {
             states,
             awaiting_leadership: RefCell::default(),
             held_until_answered: RefCell::default(),
-            refusals: RefCell::new(Refusals::new(producer_bytes / 4)),
+            marks: RefCell::new(Marks::new(producer_bytes / 4)),
+            undecided: Outbox::default(),
             enlist_requests: Outbox::default(),
             retry_comparisons: Outbox::default(),
         }
@@ -163,7 +166,6 @@ impl Produces {
         }
         match self.append_batch(table, &batch, confirmed, effects) {
             Ok(Outcome::Stored) => {}
-            Ok(Outcome::SentBack(error, leader_epoch)) => self.refuse_for(Cause::Order(leader_epoch), &batch, error),
             Ok(Outcome::Ask(QuestionBeforeAppend::IsEnlisted)) => self.enlist(table, batch),
             Ok(Outcome::Ask(QuestionBeforeAppend::MatchesStoredBatch { base_offset, last_offset })) => {
                 self.hold_for_comparison(batch, base_offset..last_offset + 1)
@@ -202,12 +204,16 @@ impl Produces {
         if replica.log.config().is_importing && !self.cx.config.injected.check_import_in_handler.is_on() {
             return Err(if replica.role.serves() { ProduceError::Importing } else { self.not_led(replica.id) });
         }
-        let decision = self.check_sequence(replica, part, options, confirmed);
+        self.note_batch(incoming);
+        let Judgement { decision, is_unexpected } = self.check_sequence(replica, part, options, confirmed);
         // Skip the admission check if the batch must first wait for a transaction's coordinator or for a comparison
         // with a stored batch. The check is made after that wait, when a leader that cannot take the batch now may be
         // able to.
         if !(matches!(decision, Decision::Ask(_)) && replica.role.serves()) {
             self.admit(replica, acks, now)?;
+        }
+        if is_unexpected && !self.believes(replica, incoming) {
+            return Err(ProduceError::Unexpected);
         }
         let (offsets, time_ms) = match decision {
             Decision::Append => (self.append(replica, part, options)?, options.now_ms),
@@ -223,14 +229,6 @@ impl Produces {
                 (base_offset..end_offset, timestamp)
             }
             Decision::Ask(question) => return Ok(Outcome::Ask(question)),
-            // A retry would not help the batch, so it must not take the room of those that are sent back.
-            Decision::Retry(_) if replica.is_at_disk_limit(now) || replica.log.refuse_unless_writable().is_err() => {
-                return Err(ProduceError::Storage);
-            }
-            Decision::Retry(error) => {
-                let leader = replica.role.leader().expect("only a leader admits a batch");
-                return Ok(Outcome::SentBack(error, leader.leader_epoch()));
-            }
             Decision::Refuse(error) => return Err(error),
         };
         let Range { start: base_offset, end: end_offset } = offsets;
@@ -242,13 +240,29 @@ impl Produces {
         Ok(Outcome::Stored)
     }
 
+    /// Voids the marks that this batch disproves.
+    #[inline]
+    fn note_batch(&self, incoming: &IncomingBatch) {
+        let (marks, sender) = (&mut *self.marks.borrow_mut(), incoming.sender());
+        if incoming.part.follows_refusal {
+            marks.on_unreadable_batch(sender.partition, sender.connection);
+        }
+        marks.on_batch(&sender, incoming.part.header.base_sequence);
+    }
+
+    fn believes(&self, replica: &LocalReplica, incoming: &IncomingBatch) -> bool {
+        let (sequence, leader_epoch) = (incoming.part.header.base_sequence, replica.role.leader_epoch());
+        self.cx.config.injected.append_overtaking_batches.is_on()
+            || self.marks.borrow_mut().believes(incoming.sender(), sequence, leader_epoch, incoming.options.now)
+    }
+
     /// Checks that the replica can take a batch now: it leads, its disk keeps up, and enough replicas are in sync.
     fn admit(&self, replica: &LocalReplica, acks: Acks, now: Monotonic) -> Result<(), ProduceError> {
         if replica.is_backed_up(now, FLUSH_WAIT) {
             return Err(ProduceError::Storage);
         }
         let leader = replica.role.leader().ok_or_else(|| self.not_led(replica.id))?;
-        if !leader.serves() {
+        if !leader.serves() || matches!(&replica.role, Role::Leader(leading) if leading.successor.is_some()) {
             return Err(ProduceError::NotLeader);
         }
         leader.admit(acks).map_err(|_| ProduceError::NotEnoughReplicas)?;
@@ -270,9 +284,7 @@ impl Produces {
         if replica.is_at_disk_limit(now) {
             return Err(ProduceError::Storage);
         }
-        let offsets = self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)?;
-        self.refusals.borrow_mut().on_stored(part.partition, &part.header);
-        Ok(offsets)
+        self.write(replica, &part.batch, &part.header.appended_at(&part.batch, now_ms), now, now_ms)
     }
 
     /// Gives an admitted batch its offsets, and wakes the flush cycles and the followers' streams.
@@ -307,20 +319,30 @@ impl Produces {
 
     /// Answers a batch with an error. Nothing of the batch has been written.
     fn refuse(&self, incoming: &IncomingBatch, error: ProduceError) {
-        self.refuse_for(Cause::Error, incoming, error);
-    }
-
-    fn refuse_for(&self, cause: Cause, incoming: &IncomingBatch, error: ProduceError) {
         let part = &incoming.part;
         // Report a batch with a wrong CRC as corrupt, whatever the original error was. Its header may name the wrong
-        // producer, and a transient error would be remembered against that producer.
+        // producer.
         let error = batch::validate(&part.batch).map_or(ProduceError::Corrupt, |_| error);
-        self.refusals.borrow_mut().on_refused(part.partition, &part.header, incoming.options.arrival, error, cause);
+        match error {
+            ProduceError::Corrupt => {
+                self.marks.borrow_mut().on_unreadable_batch(part.partition, incoming.options.arrival.connection)
+            }
+            // It has just been marked.
+            ProduceError::Unexpected => {}
+            _ => self.note_batch(incoming),
+        }
         self.pending.finish_part(incoming.ticket, Err(error));
     }
 }
 
 impl IncomingBatch {
+    #[inline]
+    fn sender(&self) -> Sender {
+        let ProducePart { partition, header, .. } = &self.part;
+        let producer = (header.producer_id, header.producer_epoch);
+        Sender { partition: *partition, connection: self.options.arrival.connection, producer }
+    }
+
     /// Sets the time at which a batch counts as appended to the present, after the batch has waited.
     fn refresh_current_time(&mut self, now: Monotonic, now_ms: i64) {
         self.options.now = now;

@@ -68,10 +68,10 @@ pub(crate) enum Role {
 /// A leader, and the streams to its followers.
 pub(crate) struct Leading {
     pub(crate) leader: Leader,
-    /// When this leadership began.
-    since: Monotonic,
     /// The log's end offset at the last undeletion of its topic, as computed when this leadership began.
     pub(super) end_at_undeletion: Option<i64>,
+    /// If the metadata names another leader, how far that has flushed, and since when. This one takes no more records.
+    pub(crate) successor: Option<(i64, Monotonic)>,
     /// Streams on which a follower has a session with this leader.
     pub(crate) streams: SmallVec<Rc<StreamToFollower>, 2>,
     /// The high watermark and log start that the streams were last told.
@@ -298,22 +298,17 @@ impl Leading {
         self.streams.iter().filter(move |stream| status.is_asynchronous(stream.broker) == asynchronous)
     }
 
-    /// Whether the partition may have had another leader within the last `time`.
-    pub(super) fn has_taken_over_within(&self, time: Duration, now: Monotonic) -> bool {
-        self.leader.leader_epoch() > LeaderEpoch(0) && now.since(self.since) < time
-    }
-
-    pub(crate) fn new(leader: Leader, end_at_undeletion: Option<i64>, now: Monotonic) -> Leading {
+    pub(crate) fn new(leader: Leader, end_at_undeletion: Option<i64>) -> Leading {
         let offsets_told_to_followers = (leader.offsets().high_watermark(), leader.offsets().log_start());
         Leading {
             leader,
-            since: now,
             end_at_undeletion,
             streams: SmallVec::new(),
             offsets_told_to_followers,
             logged_proposal: None,
             tombstones: LeaderTombstones::default(),
             last_markers: LastMarkers::default(),
+            successor: None,
             follower_full_until: Monotonic(0),
             tiering: LeaderTiering::default(),
             batch_base_searches: SmallVec::new(),

@@ -199,7 +199,7 @@ impl Replicas {
         for _ in 0..ATTEMPTS {
             let commit = self.led(id, Some(leader_epoch)).ok().and_then(|replica| {
                 let first = Tier {
-                    gc_horizon: GcHorizon { at_ms: self.cx.rt.wall_ms(), ..GcHorizon::default() },
+                    gc_horizon: GcHorizon { at_ms: self.cx.wall_ms(), ..GcHorizon::default() },
                     ..Tier::default()
                 };
                 let current = replica.tier.as_deref().unwrap_or(&first);

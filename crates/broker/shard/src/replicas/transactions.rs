@@ -116,7 +116,7 @@ impl Replicas {
             // An operator's epoch must not fence the coordinator, whose markers would then be refused for ever.
             marker.coordinator_epoch = state.map_or(0, |state| state.coordinator_epoch.max(0));
         }
-        let offsets = self.append_own(id, leader_epoch, &batch::marker(&marker, self.cx.rt.wall_ms()))?;
+        let offsets = self.append_own(id, leader_epoch, &batch::marker(&marker, self.cx.wall_ms()))?;
         let last = LastMarker { origin: origin.or(last.and_then(|last| last.origin)), end_offset: offsets.end };
         if let Some(LocalReplica { role: Role::Leader(leading), log, .. }) = self.table_mut().get_mut(id) {
             leading

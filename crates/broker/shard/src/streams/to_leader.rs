@@ -38,6 +38,8 @@ pub(crate) struct StreamToLeader {
     version: Cell<u32>,
     /// Until this time, the leader is suspected to be down.
     pub(crate) suspected_until: Cell<Option<Monotonic>>,
+    /// When batches of any partition last arrived.
+    pub(crate) delivered_at: Cell<Option<Monotonic>>,
     /// The broker epochs at the time when the current connection, or attempt to connect, began.
     begun_with: Cell<Incarnations>,
     /// Wakes the sender: there is a message to send, or the connection must end.
@@ -83,6 +85,7 @@ impl StreamToLeader {
             is_connected: Cell::new(false),
             version: Cell::new(0),
             suspected_until: Cell::new(None),
+            delivered_at: Cell::new(None),
             begun_with: Cell::new([None, None]),
             wake_sender: Notify::default(),
             retry: Notify::default(),

@@ -45,18 +45,9 @@ fn a_damaged_sequence_is_neither_a_duplicate_nor_a_gap() {
 #[test]
 fn no_batch_overtakes_one_whose_producer_id_was_damaged() {
     let rig = Rig::new(1);
-    assert_eq!(produce(&rig, 0, 10, Some(PRODUCER_ID)), Err(ProduceError::Corrupt));
-    assert_eq!(produce(&rig, 1, 10, None), Err(ProduceError::NotLeader));
+    for _ in 0..2 {
+        assert_eq!(produce(&rig, 0, 10, Some(PRODUCER_ID)), Err(ProduceError::Corrupt));
+        assert_eq!(produce(&rig, 1, 10, None), Err(ProduceError::Unexpected));
+    }
     assert_eq!([0, 1].map(|sequence| produce(&rig, sequence, 10, None)), [Ok(0), Ok(1)]);
-}
-
-#[test]
-fn damage_comes_before_other_refusals_and_holds_up_only_its_partition() {
-    let rig = Rig::empty(1);
-    assert_eq!(produce(&rig, 0, 10, Some(PRODUCER_ID)), Err(ProduceError::Corrupt));
-    rig.create_topic(1, 2, 1 << 20);
-    rig.pass(Duration::from_secs(5));
-    assert_eq!(produce(&rig, 1, 10, None), Err(ProduceError::NotLeader));
-    let other = BatchBuilder::new(0).producer(ProducerId(8), 0, 5).with(NewRecord::value(b"value"));
-    assert!(rig.run(rig.begin_append(1, other)).expect("it is answered")[0].is_ok());
 }

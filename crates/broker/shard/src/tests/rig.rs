@@ -181,11 +181,16 @@ impl Rig {
         transaction: Option<InTransaction>,
     ) -> ReplyFuture<ShardProduce> {
         let header = batch::validate_but_crc(&bytes).expect("a valid header");
-        let part = ProducePart { partition: id(partition), batch: Bytes::from(bytes), header, transaction };
+        let part = ProducePart {
+            partition: id(partition),
+            batch: Bytes::from(bytes),
+            header,
+            transaction,
+            follows_refusal: false,
+        };
         let (received, deadline) = (self.rt.now(), self.rt.now().after(Duration::from_secs(60)));
         let (caller, reply) = Caller::here();
-        let arrival =
-            Arrival { connection: ConnectionId(Monotonic(0)), received, unstored_since: None, refused_at: None };
+        let arrival = Arrival { connection: ConnectionId(Monotonic(0)), received };
         let call = ShardProduce { acks: Acks::All, deadline, arrival, parts: vec![part] };
         self.shard.replicas.produce(call, caller);
         reply

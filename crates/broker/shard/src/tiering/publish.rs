@@ -25,7 +25,7 @@ impl Job<'_> {
         let is_mended = step == TierStep::Mend;
         let origin = Origin::of_next_manifest(&cx.image(), self.id, base, &manifest);
         manifest.origin =
-            origin.map(|it| Origin { written_ms: cx.rt.wall_ms(), has_adopted: self.deletes_inherited, ..it });
+            origin.map(|it| Origin { written_ms: cx.wall_ms(), has_adopted: self.deletes_inherited, ..it });
         let forks = manifest.origin.as_ref().filter(|_| self.is_current()).map(Origin::forks).unwrap_or_default();
         let start_offset = manifest.start_offset;
         let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);

@@ -3,6 +3,7 @@
 //! *Why*: `latest` and `by_duration` name an offset that moves. If the first fetch chose it, a full memory budget or a
 //! change of leader would make the group skip records that were written while its members waited for them.
 //! *Invariants*: a heartbeat never replaces a start offset. A partition whose leader does not answer holds up no other.
+//! Without a controller, the group's config cannot be confirmed. A start is then only noted, and the stored one is no later.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,13 +22,17 @@ impl Group {
     /// returns them. The start offsets in `request` count as known, and log records that store them are added to
     /// `around`.
     pub(super) fn withhold_unstarted_partitions(
-        &self,
+        &mut self,
         around: &mut Surroundings<'_>,
         request: &ShareHeartbeat<'_>,
         config: &ShareConfig,
         target: &mut Arc<Assignment>,
     ) -> Vec<PartitionId> {
-        let started = self.plan_start_offsets(&request.starts, &mut around.records);
+        self.note_starts(&request.starts);
+        let started = match request.are_starts_confirmed {
+            true => self.plan_start_offsets(&request.starts, &mut around.records),
+            false => BTreeSet::new(),
+        };
         let owned = self.current(request.member_id).assigned;
         let can_skip = config.first_offset != FirstOffset::Earliest;
         let mut awaiting_start_offsets = Vec::new();
@@ -54,6 +59,17 @@ impl Group {
         self.counts(id.topic_id).is_none() || self.partition_state(id).is_some_and(|state| state.progress.is_none())
     }
 
+    fn note_starts(&mut self, starts: &Starts) {
+        let mut noted = std::mem::take(&mut self.noted_starts);
+        for (id, start) in starts {
+            if let Start::Found(progress) = start {
+                noted.entry(*id).or_insert_with(|| progress.clone());
+            }
+        }
+        noted.retain(|id, _| self.partition_state(*id).is_some_and(|state| state.progress.is_none()));
+        self.noted_starts = noted;
+    }
+
     /// Adds log records that store the start offsets in `starts`, as many as fit into one batch. Returns the partitions
     /// that may now be assigned to members.
     fn plan_start_offsets(&self, starts: &Starts, records: &mut Vec<Record>) -> BTreeSet<PartitionId> {
@@ -62,14 +78,16 @@ impl Group {
         let mut started = BTreeSet::new();
         for (&id, start) in starts {
             let Some(before) = self.partition_state(id).filter(|state| state.progress.is_none()) else { continue };
-            if let Start::Found(progress) = start {
+            if let Start::Found(found) = start {
+                let progress =
+                    self.noted_starts.get(&id).filter(|it| it.start_offset < found.start_offset).unwrap_or(found);
                 if bytes >= limits::SHARE_BATCH_BYTES || !is_well_formed(progress) {
                     continue;
                 }
                 // Store the leader epoch in which the start offset was chosen, to fence the partition's earlier
                 // leaders. An earlier leader may have a shorter log, and would lower the start offset to the end of
                 // that log.
-                let leader_epoch = before.leader_epoch.max(progress.leader_epoch());
+                let leader_epoch = before.leader_epoch.max(found.leader_epoch());
                 let state = PartitionState { leader_epoch, progress: Some(progress.clone().into()), ..before };
                 let record = Change::Partition(id, Some(state)).write(&self.id);
                 bytes += size(&record);

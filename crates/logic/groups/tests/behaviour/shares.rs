@@ -49,6 +49,7 @@ fn heartbeat(member_id: &str, member_epoch: i32) -> ShareHeartbeat<'_> {
         client_host: "/h",
         topics,
         starts: Starts::new(),
+        are_starts_confirmed: true,
     }
 }
 

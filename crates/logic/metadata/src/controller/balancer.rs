@@ -13,6 +13,7 @@
 mod disks;
 mod evacuate;
 mod even;
+mod grow;
 mod heirs;
 mod hold;
 mod layout;

@@ -2,7 +2,8 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a broker without its metadata log never votes under its old raft id; an id that is in use goes only to
-//! a process with a claim to it, and only while its broker is fenced; a broker with replicas is not unregistered.
+//! a process with a claim to it, and only while its broker is fenced; only the operator gives up a directory
+//! with the last copy of a partition; a broker with replicas is not unregistered.
 //! *Not here*: promotions and demotions (`voters`), which observer inherits a seat (`seats`), how a claim is checked (`cluster::quorum`).
 //! *Why* requests are repeated: raft changes one member at a time. Each request takes the next step that follows from
 //! the image, so any controller can go on.
@@ -21,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::seats::{SEATS_MIN, vacate};
 use super::{BrokerRegistration, Decision, RegisterBrokerError, Rules, recompute_leaders, register_broker, voters};
 use crate::change::{Action, Change, ChangeMember, MemberStep};
-use crate::image::{Image, Member};
+use crate::image::{Image, Member, Partition};
 use crate::limits::MEMBERS_MAX;
 use crate::request::Quorum;
 
@@ -111,6 +112,10 @@ fn try_join(
     if broker.is_some_and(|broker| !broker.fenced) {
         return Err(MembersError::Later(format!("the earlier broker {} is not fenced yet", node.0)));
     }
+    let is_other_directory = broker.is_some_and(|broker| broker.directory_id != directory_id);
+    if is_other_directory && !applicant.replaces && !rules.injected.admit_empty_directory.is_on() {
+        check_no_last_copy(image, node)?;
+    }
     let mut seats = image.seats();
     let registered_at = broker.map(|broker| broker.epoch.0.unsigned_abs());
     let has_started = |member: &Member| Member::admitted_at(member.raft_id) <= registered_at;
@@ -138,6 +143,24 @@ fn try_join(
     let member = Member::joined(index + changes.len() as u64, node, directory_id);
     changes.push(change(MemberStep::Admit, &member, &seats));
     Ok(Decision { outcome: Ok(member.raft_id), changes })
+}
+
+/// A mount point without its drive looks like a new disk.
+fn check_no_last_copy(image: &Image, node: BrokerId) -> Result<(), MembersError> {
+    let is_last = |partition: &Partition| {
+        let mut complete = partition.isr.iter().chain(&partition.elr).peekable();
+        complete.peek().is_some() && complete.all(|broker| *broker == node)
+    };
+    let mut lost = image.topics().flat_map(|topic| {
+        topic.partitions.iter().filter(|(_, partition)| is_last(partition)).map(|(index, _)| (&topic.name, index))
+    });
+    let Some((topic, index)) = lost.next() else { return Ok(()) };
+    Err(MembersError::Later(format!(
+        "the earlier data directory of broker {} has the only complete copy of {} partition(s), such as \
+         {topic}-{index}. Stop this broker, and mount that drive. If it is lost for good, start with --replace",
+        node.0,
+        1 + lost.count()
+    )))
 }
 
 fn check_claim(BrokerId(node): BrokerId, claim: Claim) -> Result<(), MembersError> {

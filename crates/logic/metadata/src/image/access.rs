@@ -8,7 +8,7 @@ use std::sync::Arc;
 use auth::credential::{Credential, ScramHash};
 
 use super::{Acls, Image, OrderedMap, Quotas};
-use crate::change::{AclRecord, ChangeAccess, CredentialRecord, QuotaRecord};
+use crate::change::{AclRecord, Action, Change, ChangeAccess, CredentialRecord, QuotaRecord};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Access {
@@ -34,6 +34,13 @@ impl Image {
     /// All credentials, by user.
     pub fn credentials(&self) -> impl Iterator<Item = (&str, ScramHash, &Credential)> {
         self.access.credentials.iter().map(|((user, hash), credential)| (&**user, *hash, &**credential))
+    }
+
+    /// Whether a change deletes or replaces one of this image's credentials.
+    pub fn loses_credential_by(&self, change: &Change) -> bool {
+        let Some(Action::ChangeAccess(change)) = &change.action else { return false };
+        let mut changed = change.credentials.iter().filter_map(|record| record.read().ok());
+        changed.any(|(user, hash, _)| self.credential(user, hash).is_some())
     }
 
     pub fn credential_count(&self) -> usize {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::{BrokerId, ReplicationDefaults};
 
-use super::{Configs, Image};
+use super::{Authorizer, Configs, Image};
 use crate::change::{DeclareDefaults, DeclareSettings};
 
 impl Image {
@@ -28,7 +28,12 @@ impl Image {
     }
 
     pub(super) fn declare_settings(&mut self, declare: &DeclareSettings) {
-        Arc::make_mut(&mut self.declared_settings).insert(BrokerId(declare.broker), declare.settings.clone());
+        let (broker, authorizers) = (BrokerId(declare.broker), Arc::make_mut(&mut self.authorizers));
+        match Authorizer::of(&declare.settings) {
+            Some(authorizer) => authorizers.insert(broker, authorizer),
+            None => authorizers.remove(&broker),
+        };
+        Arc::make_mut(&mut self.declared_settings).insert(broker, declare.settings.clone());
     }
 
     /// Gives a broker that is about to join the defaults in force, which then stay in force until it declares its own.

@@ -13,11 +13,11 @@ mod rig;
 
 use std::collections::BTreeSet;
 
-use metadata::change::{Action, Change, SetFeature};
+use metadata::change::{Action, Change, DeclareDefaults, SetFeature};
 use metadata::controller::CONSUMER_OFFSETS;
 use metadata::controller::balancer::{MODE, Mode};
 use metadata::image::{DRAINING, Partition};
-use model::{BrokerId, PartitionId};
+use model::{BrokerId, PartitionId, ReplicationDefaults};
 
 use rig::{ABSENCE, Rig};
 
@@ -272,4 +272,16 @@ fn a_stuck_drain_says_why_and_goes_on_when_it_can() {
     rig.start(4, "");
     rig.settle();
     assert_eq!((rig.replicas("")[3], rig.describe().stuck_count), (0, 0));
+}
+
+#[test]
+fn after_a_growth_from_one_broker_only_the_internal_topics_are_replicated_and_no_single_replica_moves() {
+    let mut rig = Rig::new(&[""]);
+    rig.create(&["orders"], 12, 1);
+    rig.create(&[CONSUMER_OFFSETS], 50, 1);
+    [2, 3].into_iter().for_each(|broker| rig.start(broker, ""));
+    let declare = |broker| DeclareDefaults::of(BrokerId(broker), ReplicationDefaults::of_cluster(3));
+    rig.apply(&[1, 2, 3].map(|broker| Change::new(Action::DeclareDefaults(declare(broker)))));
+    rig.settle();
+    assert_eq!((rig.replicas("orders"), rig.replicas(CONSUMER_OFFSETS)), (vec![12, 0, 0], vec![50; 3]));
 }

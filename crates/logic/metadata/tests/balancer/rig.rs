@@ -37,8 +37,13 @@ pub(super) struct Rig {
 impl Rig {
     /// Brokers 1, 2, ... in these racks; the first three are the voters. An empty name is no rack.
     pub(super) fn new(racks: &[&str]) -> Rig {
-        let balancer =
-            BalancerSettings { mode: None, interval: INTERVAL, absence: Some(ABSENCE), copies_per_broker: 2 };
+        let balancer = BalancerSettings {
+            mode: None,
+            interval: INTERVAL,
+            absence: Some(ABSENCE),
+            copies_per_broker: 2,
+            ..BalancerSettings::OFF
+        };
         let rules = Rules {
             balancer,
             balance_interval: Some(INTERVAL),

@@ -292,6 +292,12 @@ fn a_long_pause_is_in_the_evidence_whatever_the_verdict() {
 }
 
 #[test]
+fn a_risk_to_durability_is_in_the_headline() {
+    let verdict = judge_with_change("drive", |it| it.brokers[0].durability_risks = vec!["It is memory".to_owned()]);
+    assert!(verdict.headline.contains("durable") && verdict.evidence[0] == "It is memory.", "{verdict:#?}");
+}
+
+#[test]
 fn a_slow_link_is_no_evidence_if_its_broker_lacks_processor_time() {
     for (working, is_shown) in [(0.1, true), (1.0, false)] {
         let verdict = judge_with_change("drive", |it| {

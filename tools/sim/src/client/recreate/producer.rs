@@ -51,6 +51,9 @@ impl Producer {
             let value = Bytes::from(format!("{target} {}/{}", self.epoch, self.sequence));
             let batch = BatchBuilder::new(client.rt.wall_ms() - RECORD_AGE_MS).producer(id, self.epoch, self.sequence);
             let answer = send(&mut wire, topic_id, batch.with(NewRecord::value(&value))).await?;
+            if client.retries_in_place(answer.error_code) {
+                continue;
+            }
             if *library == Library::Java && answer.error_code == ResponseError::OutOfOrderSequenceNumber.code() {
                 (self.epoch, self.sequence) = (self.epoch + 1, 0);
             } else {

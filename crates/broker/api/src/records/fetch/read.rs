@@ -140,7 +140,7 @@ impl RecordGatherer<'_> {
     /// Checks the ACLs again before the response is sent, because one may have been deleted since the records were
     /// read.
     pub(super) fn recheck_acls(&mut self) {
-        if self.context.broker.security.watches_requests() && self.subscriptions.are_outdated(&self.terms.reader) {
+        if self.context.broker.watches_requests() && self.subscriptions.are_outdated(&self.terms.reader) {
             let slots = Slots::from_iter(self.draft.outcomes().iter().map(|(slot, _)| *slot));
             for (slot, found) in slots.iter().zip(self.resolve_and_authorize(&slots)) {
                 if let Err(failure) = found {

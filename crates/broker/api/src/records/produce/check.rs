@@ -32,7 +32,8 @@ pub(super) type Found = Option<Result<Rc<Destination>, ResponseError>>;
 pub(super) struct Check<'a> {
     context: &'a RequestContext,
     request: &'a Request,
-    wall_ms: i64,
+    /// This broker's time, and the cluster's. A record may fit either.
+    walls_ms: [i64; 2],
     slice: TimeSlice<'a>,
     transaction: Option<InTransaction>,
     /// The producer of the first batch in that transaction.
@@ -43,8 +44,8 @@ impl<'a> Check<'a> {
     pub(super) fn new(context: &'a RequestContext, request: &'a Request, received: Monotonic) -> Check<'a> {
         let (rt, is_v2) = (&context.broker.rt, context.header.version >= ADDS_PARTITIONS_SINCE);
         let transaction = request.transactional_id().map(|id| InTransaction { id: id.into(), is_v2 });
-        let (wall_ms, slice) = (rt.cached_wall_ms(received), TimeSlice::new(rt, received));
-        Check { context, request, wall_ms, slice, transaction, producer: None }
+        let walls_ms = [rt.cached_wall_ms(received), context.broker.shard.cx.wall_ms_at(received)];
+        Check { context, request, walls_ms, slice: TimeSlice::new(rt, received), transaction, producer: None }
     }
 
     pub(super) fn acks(&self) -> Option<Acks> {
@@ -80,7 +81,7 @@ impl<'a> Check<'a> {
             return Err(Refusal::of(ProduceError::Importing));
         }
         let gone = || Refusal::new(ResponseError::UnknownTopicOrPartition, "the topic is being deleted");
-        let (allowed, codec) = destination.batch_limits(self.wall_ms, self.transaction.is_some()).ok_or_else(gone)?;
+        let (allowed, codec) = destination.batch_limits(self.walls_ms, self.transaction.is_some()).ok_or_else(gone)?;
         let refuse = |error: ProducedError| {
             if let ProducedError::Timestamp { .. } = error {
                 broker.shard.housekeeping.on_timestamps_refused(&destination.topic.name, sent);
@@ -110,7 +111,8 @@ impl<'a> Check<'a> {
     #[inline]
     fn accept(&self, partition: PartitionId, batch: Bytes, header: BatchHeader, sent_bytes: usize) -> ProducePart {
         self.context.session.usage.count_produced(&header, sent_bytes);
-        ProducePart { partition, batch, header, transaction: self.transaction.clone() }
+        let follows_refusal = self.context.session.refused_batches.take(partition);
+        ProducePart { partition, batch, header, transaction: self.transaction.clone(), follows_refusal }
     }
 
     /// A request in a transaction has a valid id and one producer, so it costs at most one question to the coordinator

@@ -119,7 +119,7 @@ impl<'a> Handover<'a> {
         let RequestContext { broker, session, .. } = context;
         let acks = match self.acks {
             // Only its followers can tell such a broker that it still leads.
-            Acks::Leader if broker.is_outdated() => Acks::All,
+            Acks::Leader if broker.may_be_replaced(arrival.received) => Acks::All,
             acks => acks,
         };
         self.calls.reserve(self.planned.len());

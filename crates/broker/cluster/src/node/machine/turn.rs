@@ -131,6 +131,10 @@ impl Machine {
             if self.is_caught_up() {
                 self.standings.on_committed(&self.image, &change, now);
             }
+            // Only a snapshot removes the old credential from the disk.
+            if self.image.loses_credential_by(&change) {
+                self.raw.store().want_snapshot();
+            }
             self.image = Arc::new(image);
             delta.join(step);
             change.of_member().map_or(Ok(()), |change| self.change_member(change))?;

@@ -54,7 +54,7 @@ fn every_metric_of_the_metadata_core_moves() {
     world.create(&node, names("t", 0..3));
     // These stay 0 here: this node has id 0, leads every partition and has nothing to balance. Tests of clusters cover them.
     let still = ["raft_leader_id", "offline_partitions", "moving_partitions", "isr_", "unclean_", "balancer_"];
-    let of_peers = ["metadata_conflicts", "duplicate_refused"];
+    let of_peers = ["metadata_conflicts", "duplicate_refused", "clock_error"];
     for (metric, reading) in MetadataMetrics::TABLE.iter().zip(metrics.read()) {
         if still.iter().chain(&of_peers).any(|name| metric.name.starts_with(&format!("chronik_{name}"))) {
             assert_eq!(reading, Reading::Number(0));

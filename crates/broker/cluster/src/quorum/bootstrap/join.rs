@@ -59,7 +59,7 @@ impl Bootstrap {
             match asked.map(|reply| reply.answer) {
                 Some(BootstrapReply::Joined(Ok(raft_id))) => return Ok(Some(raft_id)),
                 Some(BootstrapReply::Joined(Err(MembersError::Refused(reason)))) => {
-                    if let Some(dir) = self.path.parent().filter(|_| applicant.replaces) {
+                    if let Some(dir) = self.path.parent().filter(|_| applicant.replaces || applicant.has_run) {
                         origin::mark_duplicate(&self.disk, dir).await?;
                     }
                     return Err(self.no_place(initial, reason));

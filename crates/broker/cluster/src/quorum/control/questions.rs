@@ -1,6 +1,6 @@
 //! Questions for any broker, not the controller: which offsets consumers can read in its partitions, for the lag of
-//! consumer groups; how it is, for the status page; what its replicas hold, for unclean elections; and how large they
-//! are, for the choice of a data directory.
+//! consumer groups; how it is, for the status page; what its replicas hold, for unclean elections; how large they
+//! are, for the choice of a data directory; and what time it is.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: these questions have their own connections, so that a broker that does not answer delays no heartbeat.
@@ -36,6 +36,8 @@ pub struct Questions {
     pub replicas: Lookup<Vec<(PartitionId, LeaderEpoch)>, Vec<ReplicaLog>>,
     /// See [`metadata::request::DescribeSizes`].
     pub sizes: Lookup<Vec<PartitionId>, Vec<(PartitionId, u64)>>,
+    /// See [`metadata::request::TellTime`].
+    pub time: Lookup<(), i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +66,7 @@ impl Questions {
             Request::DescribeSizes(it) if let Some(lookup) = self.sizes.get() => {
                 Reply::DescribeSizes(lookup(it.partitions).await)
             }
+            Request::TellTime(_) if let Some(lookup) = self.time.get() => Reply::TellTime(Some(lookup(()).await)),
             request => return Err(request),
         })
     }

@@ -6,7 +6,7 @@
 //! partition without a directory, so its batches matter only if it returns before the journal has overwritten them.
 
 use futures_lite::future::or;
-use model::PartitionId;
+use model::{Monotonic, PartitionId};
 use storage::journal::Journal;
 
 use super::{Journalling, Stage};
@@ -52,6 +52,17 @@ impl LogDir {
         if is_forgotten || self.cx.config.injected.log.replay_what_was_cut.is_on() {
             return Ok(());
         }
+        if !self.empty_journal(until).await? {
+            // This never returns, so that the caller truncates nothing.
+            drop(one_at_a_time);
+            std::future::pending().await
+        }
+        Ok(())
+    }
+
+    /// Lets all logs write back, and clears the journal. Returns false if the broker stops first. The caller must hold
+    /// `emptying`.
+    pub(super) async fn empty_journal(&self, until: Monotonic) -> Result<bool, NotOpened> {
         // First let the logs without recent writes write back. They may be thousands, so the journal stays open for the
         // busy logs meanwhile.
         while self.planner.borrow_mut().write_backs.request_quiet_logs()
@@ -64,9 +75,7 @@ impl LogDir {
         self.journal.borrow_mut().is_closed = true;
         loop {
             if self.cx.is_stopping() {
-                // The broker is stopping. This never returns, so that the caller truncates nothing.
-                drop(one_at_a_time);
-                return std::future::pending().await;
+                return Ok(false);
             }
             self.works()?;
             match self.journal.borrow().made() {
@@ -82,8 +91,7 @@ impl LogDir {
         }
         self.clear_journal().await;
         self.resume_journal_writes();
-        drop(one_at_a_time);
-        self.works()
+        self.works().map(|()| true)
     }
 
     fn resume_journal_writes(&self) {

@@ -56,7 +56,7 @@ impl Replicas {
     pub(crate) fn append_early(&self, id: PartitionId) {
         let waiting = self.produces.take_awaiting_leadership(|early| early.batch.part.partition == id);
         let now = self.cx.rt.now();
-        let now_ms = self.cx.rt.wall_ms();
+        let now_ms = self.cx.wall_ms();
         self.update(|table, effects| {
             for mut batch in waiting {
                 batch.refresh_current_time(now, now_ms);

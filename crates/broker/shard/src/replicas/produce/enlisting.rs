@@ -64,7 +64,7 @@ impl Replicas {
     pub(crate) fn on_enlisted(&self, request: &EnlistRequest, answer: Result<(), EnlistError>) {
         let waiting = self.produces.take_held(request.partition, request.producer.id);
         let now = self.cx.rt.now();
-        let now_ms = self.cx.rt.wall_ms();
+        let now_ms = self.cx.wall_ms();
         self.update(|table, effects| {
             for mut batch in waiting {
                 match answer {

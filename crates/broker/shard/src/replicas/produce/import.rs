@@ -61,7 +61,7 @@ impl Produces {
         if !part.span.is_empty() && replica.is_at_disk_limit(now) {
             return Err(ProduceError::Storage.into());
         }
-        let now_ms = self.cx.rt.wall_ms();
+        let now_ms = self.cx.wall_ms();
         let skip = |replica: &mut LocalReplica, offsets| {
             batch::gaps(offsets).try_for_each(|(header, gap)| self.write(replica, &gap, &header, now, now_ms).map(drop))
         };

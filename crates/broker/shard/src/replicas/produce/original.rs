@@ -101,10 +101,7 @@ impl RetryComparer {
         let produces = &self.replicas.produces;
         let waiting = produces.take_held(comparison.partition, comparison.header.producer_id);
         let now = self.cx.rt.now();
-        let now_ms = self.cx.rt.wall_ms();
-        if let Ok((_, StoredBatchMatch::Same)) = answer {
-            produces.refusals.borrow_mut().on_stored(comparison.partition, &comparison.header);
-        }
+        let now_ms = self.cx.wall_ms();
         // Only the first waiting batch was compared, so the later ones do not get the result.
         let mut retry_comparison = answer.ok();
         self.replicas.update(|table, effects| {

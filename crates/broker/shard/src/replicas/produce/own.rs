@@ -41,7 +41,7 @@ impl Replicas {
         let replica = table.get_mut(id).filter(|it| it.role.leader_epoch() == leader_epoch);
         let replica = replica.ok_or_else(|| self.produces.not_led(id))?;
         self.produces.admit(replica, Acks::All, now)?;
-        self.produces.write(replica, batch, &header, now, self.cx.rt.wall_ms())
+        self.produces.write(replica, batch, &header, now, self.cx.wall_ms())
     }
 
     /// Waits until the high watermark has reached `end_offset`, for at most `offsets.commit.timeout.ms` unless the

@@ -55,6 +55,7 @@ struct PendingCall {
     /// Whether the client will send another batch when it has the answer. The next flush cycle waits briefly for such
     /// batches.
     expects_next_batch: bool,
+    is_of_producer: bool,
 }
 
 impl PendingCalls {
@@ -72,6 +73,10 @@ impl PendingCalls {
         !self.calls.borrow().is_empty()
     }
 
+    pub(super) fn is_of_producer(&self, ticket: ProduceTicket) -> bool {
+        self.calls.borrow()[CallKey::of(ticket).0].is_of_producer
+    }
+
     /// Adds a producer's call whose batches are about to be appended.
     pub(super) fn insert_produce(&self, parts: usize, caller: Caller, received_at: Monotonic) -> CallKey {
         self.insert(PendingCall {
@@ -82,6 +87,7 @@ impl PendingCalls {
             appended_at: None,
             counts_in_produce_latency: true,
             expects_next_batch: true,
+            is_of_producer: true,
         })
     }
 
@@ -102,6 +108,7 @@ impl PendingCalls {
             appended_at: Some(now),
             counts_in_produce_latency: expects_next_batch,
             expects_next_batch,
+            is_of_producer: false,
         });
         key.ticket(0)
     }

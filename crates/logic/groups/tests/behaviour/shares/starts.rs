@@ -9,8 +9,16 @@ use super::{CONFIG, assigned, contents, heartbeat, partition, with_topic};
 use crate::broker::Broker;
 
 fn join(broker: &mut Broker, starts: impl IntoIterator<Item = (i32, Start)>) -> ShareHeartbeatOutcome {
+    join_with(broker, starts, true)
+}
+
+fn join_with(
+    broker: &mut Broker,
+    starts: impl IntoIterator<Item = (i32, Start)>,
+    are_starts_confirmed: bool,
+) -> ShareHeartbeatOutcome {
     let starts = starts.into_iter().map(|(index, start)| (partition(index), start)).collect();
-    let request = ShareHeartbeat { starts, ..heartbeat("a", 0) };
+    let request = ShareHeartbeat { starts, are_starts_confirmed, ..heartbeat("a", 0) };
     let config = ShareConfig { first_offset: FirstOffset::Latest, ..CONFIG };
     let topics = broker.topics.clone();
     let response = broker.ask(|it, now, ticket, fx| it.share_heartbeat(now, ticket, &request, &topics, &config, fx));
@@ -45,4 +53,16 @@ fn starts_that_exceed_a_batch_are_stored_over_several_heartbeats() {
         assert_eq!(answer.awaiting_start_offsets.is_empty(), is_complete);
         assert_eq!(assigned(&answer.beat).len(), broker.starts().into_iter().filter(|start| *start == 5).count());
     }
+}
+
+#[test]
+fn a_start_that_was_found_without_a_controller_counts_once_the_config_is_confirmed() {
+    let broker = &mut with_topic(2);
+    join(broker, []);
+    for offset in [7, 17] {
+        let answer = join_with(broker, [(0, at(offset)), (1, at(offset))], false);
+        assert_eq!((answer.awaiting_start_offsets.len(), broker.starts()), (2, vec![-1, -1]));
+    }
+    join(broker, [(0, at(27)), (1, at(3))]);
+    assert_eq!(broker.starts(), [7, 3]);
 }

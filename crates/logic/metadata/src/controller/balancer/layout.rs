@@ -19,7 +19,7 @@ use super::loads::Load;
 use super::planner::{BrokerState, Goal, Move, Situation};
 use crate::controller::elections::{self, Heirs};
 use crate::controller::has_coordinators;
-use crate::image::{Crowding, Domains, Location, Partition};
+use crate::image::{Crowding, Domains, Image, Location, Partition, Topic};
 
 pub(super) type Indexes = SmallVec<usize, 4>;
 
@@ -42,7 +42,7 @@ pub(super) struct Node {
     pub(super) location: Location,
     /// See [`Domains::named_homes`].
     pub(super) is_home: bool,
-    replicas: usize,
+    pub(super) replicas: usize,
     disks: Disks,
 }
 
@@ -64,6 +64,15 @@ pub(super) struct Part {
 /// Whether the partition is not moving, and all its synchronous replicas are in sync.
 pub(super) fn is_settled(partition: &Partition) -> bool {
     !partition.is_moving() && partition.leader.is_some() && partition.isr.len() == partition.established().len()
+}
+
+/// Whether one broker has the whole topic, in a cluster that is meant to replicate. Spreading such a topic would let the
+/// loss of any disk lose records. A new broker declares its defaults before its settings.
+fn stays_on_its_broker(image: &Image, topic: &Topic) -> bool {
+    let mut replicas = topic.partitions.values().flat_map(|partition| &partition.replicas);
+    let is_on_one = replicas.next().is_some_and(|first| replicas.all(|broker| broker == first));
+    let is_joining = || image.live_brokers().any(|broker| image.declared_settings(broker.id).is_none());
+    is_on_one && image.replication_defaults().is_some_and(|defaults| defaults.replication_factor > 1 || is_joining())
 }
 
 impl Part {
@@ -114,6 +123,7 @@ impl Layout {
         let (mut nodes, mut parts, mut classes) = (nodes(situation), Vec::new(), [Vec::new(), Vec::new()]);
         for topic in situation.image.listed_topics() {
             let (first, is_placed) = (parts.len(), situation.image.placement(&topic.configs).is_some());
+            let is_pinned = topic.is_pinned || stays_on_its_broker(&situation.image, topic);
             for (index, partition) in topic.partitions.iter() {
                 let id = PartitionId { topic_id: topic.id, partition: *index };
                 let find = |broker: &BrokerId| nodes.binary_search_by_key(broker, |node| node.id).ok();
@@ -131,7 +141,7 @@ impl Layout {
                 }
                 replicas.iter().for_each(|node| nodes[*node].replicas += 1);
                 let leader = partition.leader.and_then(|broker| nodes.binary_search_by_key(&broker, |it| it.id).ok());
-                let (is_settled, is_pinned) = (is_settled(partition), topic.is_pinned);
+                let is_settled = is_settled(partition);
                 parts.push(Part { id, replicas, load, leader, is_placed, is_settled, is_pinned, changed: None });
             }
             classes[usize::from(has_coordinators(&topic.name))].push(first..parts.len());
@@ -204,6 +214,15 @@ impl Layout {
         for node in part.replicas.iter_mut().filter(|node| [from, to].contains(node)) {
             *node = from + to - *node;
         }
+    }
+
+    /// Gives a partition one more replica.
+    pub(super) fn add(&mut self, index: usize, to: usize, goal: Goal) {
+        let part = &mut self.parts[index];
+        let (_, first_goal) = part.changed.get_or_insert_with(|| (part.replicas.clone(), goal));
+        *first_goal = goal.min(*first_goal);
+        part.replicas.push(to);
+        self.nodes[to].add(part);
     }
 
     /// Gives a partition the replicas of its placement. They may be the present ones, in other roles.

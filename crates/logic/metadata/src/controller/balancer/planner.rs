@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::layout::Layout;
 use super::loads::Loads;
 use super::scale::Role;
-use super::{BalancerSettings, Mode, evacuate, even, sites};
+use super::{BalancerSettings, Mode, evacuate, even, grow, sites};
 use crate::change::VoterGoal;
 use crate::controller::elections::Heirs;
 use crate::image::{BrokerList, Image};
@@ -71,7 +71,7 @@ impl Circumstances {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Goal {
-    /// A replica is on a lost broker.
+    /// A replica is on a lost broker, or an internal topic has too few.
     Rebuild,
     Drain,
     /// The replicas or their roles are not those of the topic's `replica.placement`.
@@ -163,6 +163,7 @@ pub fn plan(situation: &Situation) -> Plan {
         decided.get_or_insert_with(|| take(layout));
     }
     if balances {
+        grow::internal_topics(layout, situation);
         evacuate::crowded_domains(layout, situation.image.has_earlier_layout());
         even::spread(layout, Role::Replica);
         if situation.moves_leaders {

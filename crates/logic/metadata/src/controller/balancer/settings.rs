@@ -43,12 +43,19 @@ pub struct BalancerSettings {
     pub absence: Option<Duration>,
     /// No move begins to a broker that is copying this many replicas.
     pub copies_per_broker: usize,
+    /// `None`: the topic of transactions has as many replicas as that of offsets.
+    pub transactions_replication_factor: Option<i16>,
 }
 
 impl BalancerSettings {
     /// For a controller that does nothing unasked.
-    pub const OFF: BalancerSettings =
-        BalancerSettings { mode: Some(Mode::Off), interval: Duration::MAX, absence: None, copies_per_broker: 1 };
+    pub const OFF: BalancerSettings = BalancerSettings {
+        mode: Some(Mode::Off),
+        interval: Duration::MAX,
+        absence: None,
+        copies_per_broker: 1,
+        transactions_replication_factor: None,
+    };
 
     /// Whether replicas may move although no operator has asked for it.
     pub fn is_on(self, image: &Image) -> bool {
@@ -70,7 +77,7 @@ impl BalancerSettings {
             mode: Some(changed(MODE).and_then(Mode::named).or(self.mode).unwrap_or(default)),
             absence: absence_ms.map_or(self.absence, |ms| u64::try_from(ms).ok().map(Duration::from_millis)),
             copies_per_broker: changed(COPIES).and_then(|count| count.parse().ok()).unwrap_or(self.copies_per_broker),
-            interval: self.interval,
+            ..self
         }
     }
 }

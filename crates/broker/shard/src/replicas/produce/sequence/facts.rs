@@ -1,18 +1,13 @@
 //! Gathers what a leader knows about a producer's batch, as the input for [`decide`].
 
-use std::time::Duration;
-
 use mesh::message::ProducePart;
 use metadata::image::Image;
 use model::{LeaderEpoch, ProducerId};
 use storage::producers::ProducerVerdict;
 
-use super::{Decision, OvertakingFacts, SequenceFacts, UndeletionFacts, decide};
+use super::{Judgement, SequenceFacts, UndeletionFacts, decide};
 use crate::replicas::produce::{AppendOptions, EnlistRequest, Produces};
 use crate::replicas::{LocalReplica, Role};
-
-/// How long a request to a former leader may stay unanswered, by the clients' default timeouts.
-const FORMER_LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl LocalReplica {
     /// The end offset that the log had when its topic was last undeleted. If the log start has moved beyond that offset
@@ -33,17 +28,16 @@ impl Produces {
         part: &ProducePart,
         options: AppendOptions,
         confirmed: Option<&EnlistRequest>,
-    ) -> Decision {
+    ) -> Judgement {
         let verdict = replica.log.producers().check(&part.header);
         let mut facts =
             SequenceFacts { needs_enlisting: replica.needs_enlisting(part, confirmed), ..SequenceFacts::default() };
         // Nearly every batch is in order, and its decision needs none of these lookups.
         let is_in_order = matches!(verdict, Ok(ProducerVerdict::Append | ProducerVerdict::NotIdempotent));
-        if !is_in_order || self.refusals.borrow().may_concern(&options.arrival) {
+        if !is_in_order || matches!(&replica.role, Role::Leader(leading) if leading.end_at_undeletion.is_some()) {
             facts.is_transaction_v2 = part.transaction.as_ref().is_some_and(|transaction| transaction.is_v2);
             facts.is_log_trimmed = replica.log.offsets().log_start_offset != 0;
             facts.undeletion = self.undeletion_facts(replica, part.header.producer_id, options);
-            facts.overtaking = self.overtaking_facts(replica, part, options);
         }
         decide(&part.header, verdict, &facts)
     }
@@ -76,20 +70,5 @@ impl Produces {
                 .filter(|(read_in, _)| *read_in == leader_epoch)
                 .map(|(_, result)| result),
         })
-    }
-
-    fn overtaking_facts(&self, replica: &LocalReplica, part: &ProducePart, options: AppendOptions) -> OvertakingFacts {
-        let AppendOptions { now, arrival, .. } = options;
-        let Role::Leader(leading) = &replica.role else { return OvertakingFacts::default() };
-        if self.cx.config.injected.append_overtaking_batches.is_on() {
-            return OvertakingFacts::default();
-        }
-        let leader_epoch = leading.leader.leader_epoch();
-        let mut refusals = self.refusals.borrow().facts_about(part.partition, &part.header, arrival, leader_epoch);
-        if self.cx.config.injected.overtake_corrupt_batches.is_on() {
-            refusals.follows_anonymous_refusal = false;
-        }
-        let is_leader_new = leading.has_taken_over_within(FORMER_LEADER_REQUEST_TIMEOUT, now);
-        OvertakingFacts { is_leader_new, refusals }
     }
 }

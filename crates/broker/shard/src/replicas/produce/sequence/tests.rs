@@ -1,10 +1,10 @@
 //! Table tests of `decide`. A row has a label, the batch's sequence number, the producer table's verdict, the other
 //! facts, and the expected decision.
 
-use mesh::message::ProduceError::{InvalidProducerEpoch, NotLeader, OutOfOrderSequence, Storage, UncertainSequence};
+use mesh::message::ProduceError::{InvalidProducerEpoch, OutOfOrderSequence, UncertainSequence};
 use model::{LeaderEpoch, ProducerId};
 
-use super::Decision::{Append, Ask, Refuse, Retry};
+use super::Decision::{Append, Ask, Refuse};
 use super::*;
 
 const ID: ProducerId = ProducerId(1);
@@ -29,13 +29,8 @@ fn batch(base_sequence: i32) -> BatchHeader {
 
 fn check(rows: &[(&str, i32, ProducerTableVerdict, SequenceFacts, Decision)]) {
     for (case, sequence, verdict, facts, decision) in rows {
-        assert_eq!(decide(&batch(*sequence), *verdict, facts), *decision, "{case}");
+        assert_eq!(decide(&batch(*sequence), *verdict, facts).decision, *decision, "{case}");
     }
-}
-
-fn with(mut facts: SequenceFacts, change: impl FnOnce(&mut SequenceFacts)) -> SequenceFacts {
-    change(&mut facts);
-    facts
 }
 
 #[test]
@@ -67,52 +62,21 @@ fn a_transaction_begins_with_its_coordinator_and_in_version_2_at_0() {
 }
 
 #[test]
-fn a_batch_waits_for_one_that_it_may_have_overtaken_but_not_for_ever() {
+fn a_batch_is_unexpected_if_an_earlier_one_may_be_missing() {
     let none = SequenceFacts::default();
-    let new_leader = with(none, |it| it.overtaking.is_leader_new = true);
-    let anonymous = with(none, |it| it.overtaking.refusals.follows_anonymous_refusal = true);
-    let forgotten = with(none, |it| it.overtaking.refusals.follows_forgotten_refusal = true);
-    let behind = |facts| with(facts, |it| it.overtaking.refusals.earlier_batch_error = Some(Storage));
-    // The producer tries once a second.
-    let sent_back = |facts, times: u8| {
-        with(facts, |it| {
-            it.overtaking.refusals.times_sent_back = times;
-            it.overtaking.refusals.since_sent_back = Duration::from_secs(times.into());
-        })
-    };
-    check(&[
-        ("gap behind a refusal", 9, instead_of_5(9), behind(none), Retry(Storage)),
-        ("unknown behind a refusal", 9, FIRST, behind(none), Retry(Storage)),
-        ("the refused batch itself", 5, FIRST, sent_back(none, 1), Append),
-        ("in order behind a refusal", 5, NEXT, behind(new_leader), Append),
-        ("new leader, gap", 9, instead_of_5(9), new_leader, Retry(NotLeader)),
-        ("new leader, uncertain", 9, UNCERTAIN, new_leader, Retry(NotLeader)),
-        ("new leader, fenced", 9, FENCED, new_leader, Refuse(InvalidProducerEpoch)),
-        ("nothing precedes 0", 0, FIRST, new_leader, Append),
-        ("still waiting", 9, FIRST, sent_back(new_leader, 1), Retry(NotLeader)),
-        ("waited in vain", 9, FIRST, sent_back(new_leader, 2), Append),
-        ("forgotten, unknown", 9, FIRST, forgotten, Retry(NotLeader)),
-        ("forgotten, gap", 9, instead_of_5(9), forgotten, Retry(NotLeader)),
-        ("anonymous, unknown", 9, FIRST, anonymous, Retry(NotLeader)),
-        ("anonymous, gap", 9, instead_of_5(9), anonymous, Refuse(OutOfOrderSequence)),
-        ("anonymous again", 9, FIRST, sent_back(anonymous, 9), Retry(NotLeader)),
-        (
-            "anonymous, quick retries",
-            9,
-            FIRST,
-            with(sent_back(anonymous, 9), |it| it.overtaking.refusals.times_sent_back = 90),
-            Retry(NotLeader),
-        ),
-        (
-            "anonymous, slow retries",
-            9,
-            FIRST,
-            with(sent_back(anonymous, 90), |it| it.overtaking.refusals.times_sent_back = 9),
-            Retry(NotLeader),
-        ),
-        ("anonymous for ever", 9, FIRST, sent_back(anonymous, 10), Append),
-        ("its own batch for ever", 9, FIRST, behind(sent_back(anonymous, 99)), Retry(Storage)),
-    ]);
+    let undeleted = SequenceFacts { undeletion: Some(UndeletionFacts::default()), ..none };
+    for (case, sequence, verdict, facts, is_unexpected) in [
+        ("in order", 5, NEXT, none, false),
+        ("retry", 4, SEEN, none, false),
+        ("fenced", 9, FENCED, none, false),
+        ("nothing precedes 0", 0, FIRST, none, false),
+        ("unknown producer", 9, FIRST, none, true),
+        ("gap", 9, instead_of_5(9), none, true),
+        ("uncertain", 9, UNCERTAIN, none, true),
+        ("in order by chance", 5, NEXT, undeleted, true),
+    ] {
+        assert_eq!(decide(&batch(sequence), verdict, &facts).is_unexpected, is_unexpected, "{case}");
+    }
 }
 
 #[test]
@@ -125,21 +89,7 @@ fn batches_from_before_an_undeletion_do_not_bind_their_producer() {
     let open = facts(UndeletionFacts { has_open_transaction: true, ..at_8 });
     check(&[
         ("gap", 9, instead_of_5(9), undeleted, Append),
-        ("expected", 5, NEXT, with(undeleted, |it| it.overtaking.is_leader_new = true), Append),
-        (
-            "expected by chance",
-            5,
-            NEXT,
-            with(undeleted, |it| it.overtaking.refusals.follows_forgotten_refusal = true),
-            Retry(NotLeader),
-        ),
-        (
-            "expected behind a split",
-            5,
-            NEXT,
-            with(undeleted, |it| it.overtaking.refusals.follows_anonymous_refusal = true),
-            Retry(NotLeader),
-        ),
+        ("expected", 5, NEXT, undeleted, Append),
         ("again at 0", 0, instead_of_5(0), undeleted, Append),
         ("again at a remembered 0", 0, SEEN, undeleted, Append),
         ("backwards", 2, instead_of_5(2), undeleted, Refuse(OutOfOrderSequence)),
