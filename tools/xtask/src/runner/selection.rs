@@ -79,6 +79,8 @@ pub(super) const HEAVY_UNIT_TESTS: &[&str] = &[
     "sim::tests::replication::logs_are_identical_after_leader_changes_under_load",
     "sim::tests::request_memory::a_log_takes_no_batches_after_a_stall_until_those_of_timed_out_requests_are_flushed",
     "sim::tests::request_memory::recompressed_batches_wait_for_their_memory_and_keep_their_order",
+    "sim::tests::safety::a_successor_that_is_behind_gets_all_records_with_acks_1",
+    "sim::tests::safety::elections_and_a_clean_stop_neither_lose_nor_repeat_a_record",
     "sim::tests::sick_brokers::",
     "sim::tests::tiering::",
     "storage::journal::tests::a_power_cut_among_entries_in_flight_loses_no_earlier_entry",
