@@ -478,7 +478,7 @@ groups:
           sum by (cluster, kind, severity) (chronik_troubles{
             kind!~"no-controller|broker-down|broker-silent|broker-catching-up|mixed-builds",
             kind!~"broker-held|broker-demoted|network-slow|site-unused|balancer-paused",
-            kind!~"no-leader|under-min-isr|under-replicated|min-isr-high|replicas-stuck|site-behind",
+            kind!~"no-leader|under-min-isr|under-replicated|min-isr-high|single-replicas|replicas-stuck|site-behind",
             kind!~"lost-offsets|logs-damaged|logs-failed",
             kind!~"disk-failed|disk-unusable|disk-refusing|disk-filling|disk-slow",
             kind!~"store-unreadable|store-failing|store-behind",

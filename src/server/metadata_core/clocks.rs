@@ -82,6 +82,6 @@ impl Clocks {
         }
         let (own_ms, now, clock) = (self.rt.wall_ms(), self.rt.now(), &self.setup.cluster_clock);
         clock.compare(self.readings.borrow().values().copied().chain([(own_ms, now)]));
-        self.setup.metrics.metadata.clock_error.set(clock.error_ms(now, own_ms));
+        self.setup.metrics.metadata.clock_error.set(clock.error_ms(now, own_ms) / 1000);
     }
 }

@@ -32,7 +32,7 @@ metric_set! {
         duplicate_refused: Gauge = "chronik_duplicate_refused";
         /// How far this broker's clock is ahead of those of the other brokers, or behind them if negative. It is 0 up to
         /// ten seconds.
-        clock_error: Gauge = "chronik_clock_error_ms";
+        clock_error: Gauge = "chronik_clock_error_seconds";
         /// The level of features that the metadata may use. It rises at the end of an upgrade, once every broker
         /// supports more.
         metadata_level: Gauge = "chronik_metadata_level";

@@ -147,10 +147,9 @@ pub(super) fn find(
     if metrics.metadata.duplicate_refused.get() > 0 {
         found.push(Kind::CloneRefused.found(format!("Broker {me} has refused a clone of another broker")));
     }
-    let error_ms = metrics.metadata.clock_error.get();
-    if error_ms != 0 {
-        let (error, side) =
-            (units::duration(error_ms.unsigned_abs() / 1000), if error_ms > 0 { "ahead" } else { "behind" });
+    let seconds = metrics.metadata.clock_error.get();
+    if seconds != 0 {
+        let (error, side) = (units::duration(seconds.unsigned_abs()), if seconds > 0 { "ahead" } else { "behind" });
         found.push(
             Kind::ClockWrong.found(format!("The clock of broker {me} is {error} {side}, by those of other brokers")),
         );
