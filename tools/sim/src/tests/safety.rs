@@ -79,6 +79,22 @@ fn a_successor_that_is_behind_gets_all_records_with_acks_1() {
 }
 
 #[test]
+fn a_leader_that_was_cut_off_stops_serving_as_soon_as_it_learns_of_its_successor() {
+    let mut cluster = Cluster::ready(1, &[1, 1, 1]);
+    let [controller, stale, other] = cluster.controller_and_others();
+    cluster.create_topic(1, &[stale, controller, other], &[]);
+    cluster.produce_batch(stale, 0, 1);
+    [controller, other].into_iter().for_each(|broker| cluster.cut(stale, broker));
+    assert_eq!(cluster.produce(stale, 0, b"alone", LEADER), Ok(1));
+    cluster.until("another broker leads", |it| it.leader(0).is_some_and(|leader| leader != stale));
+    let replaced_in = cluster.image().version();
+    cluster.heal();
+    cluster.until("it knows that", |it| it.image_of(stale).is_some_and(|image| image.version() >= replaced_in));
+    cluster.pass(50 * MS);
+    assert!(!cluster.leads(stale, 0));
+}
+
+#[test]
 fn a_move_to_other_replicas_repeats_no_record() {
     stores_each_record_once(ALL, 3, |cluster| cluster.move_to(3));
 }

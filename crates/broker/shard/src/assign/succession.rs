@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use metadata::image::{Image, Partition};
 use model::{Monotonic, PartitionId};
 use replication::{AckError, Effects};
 use runtime::Backoff;
@@ -44,7 +45,7 @@ impl Assigner {
                 let pause_end = stream.delivered_at.get().map(|at| at.after(STREAM_PAUSE_MAX));
                 begun.after(PREDECESSOR_WAIT).max(pause_end.unwrap_or(begun))
             }
-            Role::Leader(leading) if next != self.cx.me && !self.cx.config.injected.refuse_at_handover.is_on() => {
+            Role::Leader(leading) if next != self.cx.me && self.is_replaced_as_planned(&image, partition) => {
                 let (known_end, since) = leading.successor.get_or_insert((i64::MIN, begun));
                 let status = leading.leader.replica_status();
                 let successor = status.follower_progress(log_end).find(|follower| follower.broker == next);
@@ -57,6 +58,14 @@ impl Assigner {
             Role::Follower(_) | Role::Leader(_) => return None,
         };
         Some(deadline.min(begun.after(WAIT_MAX)))
+    }
+
+    /// A leader that has failed may have been replaced long ago, and must stop serving at once.
+    fn is_replaced_as_planned(&self, image: &Image, partition: &Partition) -> bool {
+        let me = self.cx.me;
+        let is_sound = partition.isr.contains(&me) || !partition.replicas.contains(&me);
+        image.brokers().get(&me).is_some_and(|broker| broker.leaving.is_some() || is_sound && !broker.fenced)
+            && !self.cx.config.injected.refuse_at_handover.is_on()
     }
 
     /// Gives each of these replicas its new role once its handover has ended, or makes no progress.
