@@ -43,7 +43,7 @@ pub(super) fn serve(rt: &Rt, control: &Control) {
     _ = control.questions.time.set(Box::new(move |()| Box::pin(std::future::ready(rt.wall_ms()))));
 }
 
-/// Compares the clocks for as long as the broker runs. Returns after the first round, before which nothing may expire.
+/// Compares the clocks for as long as the broker runs. Returns after the first round, or after [`FIRST_ROUND_MAX`].
 pub(super) async fn begin_comparing(rt: &Rt, setup: &Setup, node: &Rc<Node>, control: &Rc<Control>) {
     let (rt, setup, node, control) = (rt.clone(), setup.clone(), node.clone(), control.clone());
     let (readings, round_ended) = Default::default();

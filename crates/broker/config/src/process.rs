@@ -46,7 +46,7 @@ settings! {
         /// The port for metrics, health checks and the status page. With 0, the broker takes any free port. The default
         /// is the Kafka port plus 4000.
         admin_port: Option<u16> = "admin-port", PORT, None;
-        /// The address that the admin listener binds to. `admin.authentication` says who may see what there.
+        /// The address that the admin listener binds to. `admin.authentication` decides which routes need a login.
         admin_bind_addr: String = "admin-bind-addr", Kind::Text(check_bind), Some("127.0.0.1");
         /// This directory holds the metadata, and all replicas unless `log.dirs` is set. Only one process can use it at
         /// a time. The default is `./data`, or `./data/node-<node-id>` in a cluster. With `log.dirs`, the default is

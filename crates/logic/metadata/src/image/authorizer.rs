@@ -1,7 +1,7 @@
 //! The settings with which brokers apply ACLs, as they have declared them.
 //!
 //! *Which core*: any. Pure.
-//! *Invariants*: a voter that is down still counts. No other broker does, so a stray one that joins locks nobody out.
+//! *Invariants*: only the voters' settings apply to other brokers, also while a voter is down.
 
 use model::BrokerId;
 
