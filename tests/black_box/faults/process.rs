@@ -93,7 +93,7 @@ const STILL: &[&str] = &[
     "chronik_certificate_expiry_seconds",
     "chronik_reload_failed",
     "chronik_peer_connections",
-    "chronik_clock_error_ms",
+    "chronik_clock_error_seconds",
     "chronik_moving_partitions",
     "chronik_isr_shrinks_total",
     "chronik_isr_expands_total",
