@@ -64,6 +64,18 @@ fn a_broker_without_an_authorizer_applies_the_acls_of_its_cluster() {
 }
 
 #[test]
+fn a_new_voter_with_an_authorizer_locks_no_client_out_of_other_brokers() {
+    let files = Files::new();
+    let cluster = start_cluster(|node, broker| {
+        broker.secure(SASL, &files);
+        broker.set(if node == 3 { &ACLS } else { &[] }, &files);
+    });
+    let is_named = || get(&cluster[1], "/", &login()).contains("Broker 3 has stricter settings for ACLs");
+    eventually(LIMIT, "the broker is named", || is_named().then_some(()));
+    assert_eq!(cluster[1].login("alice").create_topic("orders", 1, 3).error_code, 0);
+}
+
+#[test]
 fn a_deleted_user_loses_its_connections_and_leaves_no_credential_on_the_disk() {
     let broker = Secured::new(SASL).started();
     let (mut admin, mut carol) = (broker.login("admin"), broker.connect());

@@ -46,7 +46,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// A broker uses a voter's authorizer if that is stricter than its own. Otherwise it would open the whole cluster.
+    /// A broker uses the cluster's authorizer if that is stricter than its own. Otherwise it would open the whole cluster.
     #[inline]
     pub fn authorizer_in<'a>(&'a self, image: &'a Image) -> Option<&'a Authorizer> {
         match &self.authorizer {

@@ -1,6 +1,7 @@
 //! What is wrong with the cluster, the worst first, and what to do about it: the troubles that the metadata shows, and
 //! those that the brokers report. They are the top of the page.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use cluster::quorum::Unanswered;
@@ -56,18 +57,24 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found.extend(view.disagreements.iter().map(of_disagreement));
     // An earlier build declares no authorizer, although it has one.
     let is_of_this_build = |(broker, _): &(BrokerId, _)| builds.len() == 1 || *broker == view.me;
-    let overruled = view.answers().filter(is_of_this_build).filter(|it| view.image.overrules_authorizer_of(it.0));
-    found.extend(overruled.map(|(BrokerId(broker), _)| {
-        let what = format!("Broker {broker} has laxer settings for ACLs than others, and applies theirs");
-        Kind::SettingsDiffer
-            .trouble(what, "Give all brokers the same authorizer.class.name and allow.everyone.if.no.acl.found.")
-    }));
+    let brokers = view.answers().filter(is_of_this_build).map(|(broker, _)| broker);
+    found.extend(brokers.filter_map(|broker| of_authorizer(view.image, broker)));
     if view.config.security.authorizer_in(view.image).is_none() && view.image.acls().iter().next().is_some() {
         let what = "ACLs are stored, but no authorizer applies them".to_owned();
         found.push(Kind::AclsVoid.trouble(what, "Set authorizer.class.name, or every client may do everything."));
     }
     found.sort_by_key(Trouble::rank);
     found
+}
+
+fn of_authorizer(image: &Image, broker: BrokerId) -> Option<Trouble> {
+    let what = match image.strictness_of(broker)? {
+        Ordering::Less => format!("Broker {} has laxer settings for ACLs than others, and applies theirs", broker.0),
+        Ordering::Equal => return None,
+        Ordering::Greater => format!("Broker {} has stricter settings for ACLs, which others do not apply", broker.0),
+    };
+    let remedy = "Give all brokers the same authorizer.class.name and allow.everyone.if.no.acl.found.";
+    Some(Kind::SettingsDiffer.trouble(what, remedy))
 }
 
 /// Returns a notice if `min.insync.replicas` is so high that writes to some topic need all of its replicas. A value of
