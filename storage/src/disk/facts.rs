@@ -55,11 +55,13 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
     let mounts = fs::read_to_string("/proc/self/mountinfo")
         .map_err(|error| DiskError::from_io("read", Path::new("/proc/self/mountinfo"), &error))?;
     let device = (libc::major(metadata.dev()), libc::minor(metadata.dev()));
-    let Some(mount) = Mount::of(&mounts, device, path).or_else(|| Mount::around(&mounts, path)) else {
+    let Some(mount) = Mount::of(&mounts, device, path) else {
         let reason =
             format!("device {}:{} is not in mountinfo: each shard flushes its own journal", device.0, device.1);
         let facts = FsFacts { barrier_holds: false, sync_writes: false, commits_may_be_cheap: false, reason };
-        return Ok(Found { facts, warning: None });
+        // The path may lead to another file system's mount, which is good enough for a warning, but for no guarantee.
+        let warning = Mount::around(&mounts, path).and_then(|mount| warning(&mount, &all_options(&mount)));
+        return Ok(Found { facts, warning });
     };
     let flags = inode_flags(&reach(path))
         .map_err(|error| DiskError::new("look up", path, DiskErrorReason::Io(error.to_string())))?;
@@ -86,9 +88,12 @@ fn look_up(path: &Path) -> Result<Found, DiskError> {
     let reason = format!("{name} ({raid}{cache}): {how}");
     let commits_may_be_cheap = !is_volatile && obstacle(&mount, &options, flags.without_reflinks()).is_none();
     let facts = FsFacts { barrier_holds: barrier_obstacle.is_none(), sync_writes, commits_may_be_cheap, reason };
-    let warn =
-        |Risk { danger, remedy }| format!("{name}, mounted at {}, {danger}. To avoid that, {remedy}", mount.point);
-    Ok(Found { facts, warning: risk(&mount, &options).map(warn) })
+    Ok(Found { facts, warning: warning(&mount, &options) })
+}
+
+fn warning(mount: &Mount, options: &str) -> Option<String> {
+    let Risk { danger, remedy } = risk(mount, options)?;
+    Some(format!("{} on {}, mounted at {}, {danger}. To avoid that, {remedy}", mount.kind, mount.source, mount.point))
 }
 
 /// The fields of a line of mountinfo that we use.
