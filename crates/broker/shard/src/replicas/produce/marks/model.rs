@@ -146,7 +146,16 @@ fn a_batch_is_believed_at_its_first_retry_if_the_client_has_given_up_the_earlier
 #[test]
 fn a_table_that_is_full_of_marks_that_nobody_needs_is_emptied() {
     let mut marks = Marks::new(0);
-    let mut believes = |connection, now| marks.believes(sender(connection), 1, LeaderEpoch(0), now);
-    assert_eq!([0, 1, 2, 2].map(|connection| believes(connection, Monotonic(0))), [false; 4]);
-    assert_eq!([2, 2].map(|connection| believes(connection, Monotonic(0).after(FULL_FOR))), [false, true]);
+    let of = |id| Sender { producer: (ProducerId(id), 0), ..sender(0) };
+    let mut believes = |producer, now| marks.believes(of(producer), 1, LeaderEpoch(0), now);
+    assert_eq!([0, 1, 2, 2].map(|producer| believes(producer, Monotonic(0))), [false; 4]);
+    assert_eq!([2, 2].map(|producer| believes(producer, Monotonic(0).after(FULL_FOR))), [false, true]);
+}
+
+#[test]
+fn the_closed_connections_of_a_producer_take_no_room() {
+    let mut marks = Marks::new(0);
+    let believed =
+        [0, 1, 2, 3, 3].map(|connection| marks.believes(sender(connection), 1, LeaderEpoch(0), Monotonic(0)));
+    assert_eq!(believed, [false, false, false, false, true]);
 }
