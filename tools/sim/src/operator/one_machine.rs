@@ -5,7 +5,7 @@ use model::BrokerId;
 
 use super::{Operator, Step};
 use crate::check::Checker;
-use crate::world::Crash;
+use crate::world::{Crash, MS};
 
 const TOPIC: &str = "precious";
 const CLOCK_ERROR_MS: i64 = 8 * 86_400_000;
@@ -17,8 +17,13 @@ impl Operator<'_> {
             let error_ms = if self.run.world.chance(4) { -CLOCK_ERROR_MS } else { CLOCK_ERROR_MS };
             self.log(format_args!("restarts broker {broker} with a clock that is {error_ms} ms ahead"));
             self.crash(&[broker], Crash::Kill);
+            // The other brokers may be slow to tell their time.
+            let slow_links = if self.run.world.chance(2) { self.links_of(broker) } else { Vec::new() };
+            slow_links.iter().for_each(|(from, to)| self.run.world.net.delay(*from, *to, 500 * MS));
             self.start(&[broker]);
             self.run.world.set_clock_error(self.machine(broker), error_ms);
+            self.pause(8_000..12_000)?;
+            slow_links.iter().for_each(|(from, to)| self.run.world.net.heal(*from, *to));
             self.until_whole()?;
             self.pause(3_000..6_000)?;
             if let Some(start @ 1..) = self.offset_of(TOPIC, requests::EARLIEST)? {
