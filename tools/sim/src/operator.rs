@@ -153,7 +153,10 @@ pub(crate) fn make_slips(run: &mut Run) -> Step {
             return Ok(());
         }
         operator.run.audit.check(&operator.run.world)?;
-        operator.run.brokers.iter().for_each(|broker| broker.only_joins.set(true));
+        for broker in &operator.run.brokers {
+            broker.only_joins.set(true);
+            broker.replaces.set(false);
+        }
         operator.log(format_args!("begins {slip}"));
         match slip {
             Slip::RestoredVoter => operator.restore_voter()?,

@@ -86,6 +86,8 @@ pub(crate) struct Broker {
     pub latecomers: usize,
     /// Set once the cluster exists: the broker then lists all others as its peers, and has no `--bootstrap`.
     pub only_joins: Rc<Cell<bool>>,
+    /// Whether it starts with `--replace`.
+    pub replaces: Rc<Cell<bool>>,
     pub rack: Option<String>,
     /// Whether it finds its peers by DNS.
     pub uses_dns: bool,
@@ -199,6 +201,7 @@ impl Broker {
                 given("raft-addr", &format!("0.0.0.0:{PEER_PORT}")),
                 given("peers", &self.peers()),
                 given("bootstrap", &(self.number <= self.founders() && !self.only_joins.get()).to_string()),
+                given("replace", &self.replaces.get().to_string()),
                 given("replica.lag.time.max.ms", "3000"),
             ]);
         }

@@ -52,6 +52,8 @@ impl Operator<'_> {
             }
             self.start(&survivors);
             self.elect(&lost, &survivors)?;
+            // A deleted topic gets no election, so the lost drives still count as its only copies.
+            lost.iter().for_each(|broker| self.run.brokers[*broker as usize - 1].replaces.set(true));
         }
         self.run.world.net.heal_all();
         self.start(&self.all());

@@ -152,14 +152,17 @@ fn check_no_last_copy(image: &Image, node: BrokerId) -> Result<(), MembersError>
         complete.peek().is_some() && complete.all(|broker| *broker == node)
     };
     let mut lost = image.topics().flat_map(|topic| {
-        topic.partitions.iter().filter(|(_, partition)| is_last(partition)).map(|(index, _)| (&topic.name, index))
+        topic.partitions.iter().filter(|(_, partition)| is_last(partition)).map(move |(index, _)| (topic, index))
     });
     let Some((topic, index)) = lost.next() else { return Ok(()) };
+    // Deleted topics come last. A new topic may have the same name, and look healthy.
+    let of = if topic.is_hidden() { ", all of deleted topics that can still be undeleted" } else { "" };
     Err(MembersError::Later(format!(
-        "the earlier data directory of broker {} has the only complete copy of {} partition(s), such as \
-         {topic}-{index}. Stop this broker, and mount that drive. If it is lost for good, start with --replace",
+        "the earlier data directory of broker {} has the only complete copy of {} partition(s){of}, such as \
+         {}-{index}. Stop this broker, and mount that drive. If it is lost for good, start with --replace",
         node.0,
-        1 + lost.count()
+        1 + lost.count(),
+        topic.name
     )))
 }
 
