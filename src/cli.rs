@@ -2,7 +2,7 @@
 //!
 //! *Which core*: the main thread.
 //! *Invariants*: a flag means the same before and after the subcommand; all errors are reported before anything starts.
-//! *Not here*: what settings mean (`config`), the subcommands that run no broker (`operator`).
+//! *Not here*: what settings mean (`config`), the commands that manage a cluster (the program `chronik`).
 //! *Why not clap's derive*: the setting's row already has a flag's name, text and check.
 
 mod check;
@@ -11,7 +11,7 @@ mod recover_metadata;
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::IsTerminal;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -28,7 +28,7 @@ use check::Check;
 pub enum Action {
     Run(Box<Config>),
     Print(String),
-    /// Run one of the operator's subcommands.
+    /// Run a subcommand that runs no broker.
     Operate(Tool),
 }
 
@@ -46,11 +46,11 @@ impl Tool {
             Tool::Check(check) => check.run(),
             Tool::Other(operation) => {
                 let outcome = match *operation {
-                    Operation::Shared(task) => task.run(),
-                    Operation::Broker(task) => task.run(),
+                    Operation::Convert(words) => Err(words.pass_to_chronik("convert")),
+                    Operation::InitSecure(words) => Err(words.pass_to_chronik("init-secure")),
                     Operation::RecoverMetadata(args) => recover_metadata::run(&args),
                 };
-                operator::exit_code("chronik-server", outcome)
+                program::output::exit_code("chronik-server", outcome)
             }
         }
     }
@@ -58,12 +58,30 @@ impl Tool {
 
 #[derive(Debug, Subcommand)]
 pub enum Operation {
-    #[command(flatten)]
-    Shared(operator::Task),
-    #[command(subcommand)]
-    Broker(operator::broker::Task),
+    /// Runs `chronik convert`, which prints a settings file for Kafka's server.properties
+    Convert(Words),
+    /// Runs `chronik init-secure`, which writes keys, a first user and settings for a secure broker or cluster
+    InitSecure(Words),
     /// Makes a stopped broker the only voter, after the majority of the voters is lost for good
     RecoverMetadata(recover_metadata::Args),
+}
+
+/// The command line of a subcommand that the program `chronik` runs.
+#[derive(Debug, clap::Args)]
+#[command(disable_help_flag = true)]
+pub struct Words {
+    /// The arguments, which --help lists
+    #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+    arguments: Vec<OsString>,
+}
+
+impl Words {
+    /// Replaces this process, and returns only the reason why it cannot.
+    fn pass_to_chronik(&self, subcommand: &str) -> String {
+        let chronik = std::env::current_exe().unwrap_or_default().with_file_name("chronik");
+        let error = std::process::Command::new(&chronik).arg(subcommand).args(&self.arguments).exec();
+        format!("cannot run {}, which has the command {subcommand}: {error}", chronik.display())
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -116,10 +134,6 @@ Example: chronik-server run --config /etc/chronik/chronik.toml
 const RUN: &str = "run";
 const STANDALONE: &str = "standalone";
 const RAFT_CLUSTER: &str = "raft-cluster";
-/// The operations that concern this machine. The others are left to `chronik`, and stay here only for released scripts.
-const LOCAL: [&str; 3] = ["convert", "init-secure", "recover-metadata"];
-/// The verbs that released scripts call here without --yes, although `chronik` needs it.
-const UNASKED: [&str; 3] = ["purge", "remove", "set-aside"];
 
 /// Builds the clap command, which is used for parsing and for the help text.
 pub fn command() -> Command {
@@ -138,18 +152,7 @@ pub fn command() -> Command {
     let raft_cluster =
         Command::new(RAFT_CLUSTER).about("Runs a broker of a cluster (--raft-addr, --peers, --bootstrap)");
     let root = with_arguments(root).subcommands([run, standalone, raft_cluster, check::command()].map(with_arguments));
-    Operation::augment_subcommands(root).mut_subcommands(|command| {
-        let is_hidden = Operation::has_subcommand(command.get_name()) && !LOCAL.contains(&command.get_name());
-        unasked_in_scripts(command).hide(is_hidden)
-    })
-}
-
-fn unasked_in_scripts(command: Command) -> Command {
-    match UNASKED.contains(&command.get_name()) && !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal())
-    {
-        true => command.mut_arg("yes", |flag| flag.default_value("true")),
-        false => command.mut_subcommands(unasked_in_scripts),
-    }
+    Operation::augment_subcommands(root)
 }
 
 /// Adds every flag: the root and the subcommands that run or check a broker accept all of them.
@@ -231,7 +234,7 @@ pub fn parse(
             Ok(text) => Some((path, text)),
             Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
                 let why = "it is not UTF-8: save it as UTF-8. If it is Kafka's server.properties, convert it: \
-                           chronik-server convert FILE > chronik.toml";
+                           chronik convert FILE > chronik.toml";
                 return Err(CliError::File { path, error: std::io::Error::other(why) });
             }
             Err(error) => return Err(CliError::File { path, error }),

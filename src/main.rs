@@ -1,4 +1,4 @@
-//! `chronik-server`: reads the command line, and runs a broker or one of the operator's subcommands.
+//! `chronik-server`: reads the command line, and runs a broker or a subcommand that prepares one.
 //!
 //! *Which core*: the main thread. *Invariants*: stop signals are blocked before the first thread starts, because
 //! threads inherit the signal mask.
@@ -17,7 +17,7 @@ const USAGE_EXIT_CODE: u8 = 2;
 
 fn main() -> ExitCode {
     program::record_commit!();
-    let words = operator::spelling::current(std::env::args_os().collect(), cli::command);
+    let words = Vec::from_iter(std::env::args_os());
     program::refuse_secrets_among(&words, cli::command);
     program::print_overview_if_asked(cli::OVERVIEW);
     program::print_docs_if_asked(cli::command);

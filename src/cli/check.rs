@@ -20,6 +20,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use config::Config;
+use program::output;
 
 use super::flag;
 
@@ -69,9 +70,9 @@ impl Check {
         let mut report = judge::all(&self.config, &facts);
         report.is_coloured = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
         match self.prints_fix_script {
-            true => operator::print(&report.fix_script(), false),
-            false => operator::print(&report, self.as_json),
+            true => output::print(&report.fix_script(), false),
+            false => output::print(&report, self.as_json),
         }
-        operator::exit_code("chronik-server", Ok(operator::Verdict::fine_if(report.failures == 0)))
+        output::exit_code("chronik-server", Ok(output::Verdict::fine_if(report.failures == 0)))
     }
 }

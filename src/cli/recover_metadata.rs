@@ -1,6 +1,6 @@
 //! `chronik-server recover-metadata`: makes a stopped broker the only voter, after the majority is lost for good.
 //!
-//! *Invariants*: nothing changes unless the operator names the cluster and the lost brokers, no other member answers,
+//! *Invariants*: nothing changes unless the operator names the lost brokers, no other member answers,
 //! and the other voters are no majority.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use futures_util::future::join_all;
 use metadata::image::{History, Member};
 use model::{BrokerId, level};
 use net::stream::Net;
-use operator::{Failure, Outcome, Verdict, note, print};
+use program::output::{Verdict, note, print};
 use runtime::{ExecutorSpec, Rt};
 use serde::Serialize;
 use storage::data_dir::DataDir;
@@ -29,7 +29,6 @@ use url::Url;
 #[command(after_help = "Stop all surviving brokers. Run this on each without --lost, and then with --lost and \
     --yes on ONE of them: the one with the highest last term, and among those the highest last index. Changes \
     of the metadata that only the lost brokers had are gone. See docs/operate/recovery.md.")]
-#[command(group = clap::ArgGroup::new("consent").multiple(true).args(["yes", "cluster_id"]))]
 pub struct Args {
     /// The id of the surviving broker
     #[arg(long, value_name = "N")]
@@ -38,14 +37,11 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     /// The brokers that are lost for good
-    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "consent")]
+    #[arg(long, value_name = "N,..", value_delimiter = ',', requires = "yes")]
     lost: Vec<i32>,
     /// Confirms that those brokers are lost
     #[arg(short, long, requires = "lost")]
     yes: bool,
-    /// The released way to confirm
-    #[arg(long, value_name = "ID", allow_hyphen_values = true, hide = true, requires = "lost")]
-    cluster_id: Option<String>,
     /// The archive of snapshots; it is used if it is newer than this broker's metadata
     #[arg(long, value_name = "URL", value_parser = config::cluster::parse_archive)]
     metadata_archive: Option<Url>,
@@ -64,13 +60,13 @@ struct Report {
     voters: Vec<i32>,
     observers: Vec<i32>,
     topics: usize,
-    /// The metadata level before and after a recovery.
+    /// The metadata level before a recovery, and after the next start.
     level: u32,
     recovered_level: u32,
     recovered: bool,
 }
 
-pub(super) fn run(args: &Args) -> Outcome {
+pub(super) fn run(args: &Args) -> Result<Verdict, String> {
     let (send, outcome) = mpsc::channel();
     let given = args.clone();
     let main: runtime::Main = Box::new(|rt| Box::pin(async move { _ = send.send(recover(rt, &given).await) }));
@@ -82,8 +78,8 @@ pub(super) fn run(args: &Args) -> Outcome {
     print(&report, args.json);
     if report.recovered_level > report.level {
         note(format_args!(
-            "a recovery raises the metadata level from {} to {}. That ends a held upgrade: no broker can go back to \
-             the earlier build afterwards",
+            "the next start raises the metadata level from {} to {}: no broker can go back to an earlier release \
+             afterwards",
             report.level, report.recovered_level
         ));
     } else if report.level < level::NEWEST {
@@ -94,7 +90,7 @@ pub(super) fn run(args: &Args) -> Outcome {
         ));
     }
     if !report.recovered {
-        return Err(Failure::Final("nothing was changed: a recovery needs --lost and --yes (see --help)".into()));
+        return Err("nothing was changed: a recovery needs --lost and --yes (see --help)".into());
     }
     note(format_args!(
         "broker {} is the only voter now. Start it and the other survivors. If a whole site is lost, go on with \
@@ -106,15 +102,14 @@ pub(super) fn run(args: &Args) -> Outcome {
     Ok(Verdict::Fine)
 }
 
-async fn recover(rt: Rt, args: &Args) -> Result<Report, Failure> {
+async fn recover(rt: Rt, args: &Args) -> Result<Report, String> {
     let (disk, path) = (Disk::Ring, std::path::absolute(&args.data_dir).map_err(failure)?);
     let dir = path.join("metadata");
     if !open::has_state(&disk, &dir).await.map_err(failure)? {
         return Err(failure(format!("{} has no metadata", path.display())));
     }
     // This takes the directory's lock, and so fails while its broker runs.
-    let wanted =
-        Identity { cluster_id: args.cluster_id.clone(), node_id: args.node_id, directory_id: rt.random_uuid() };
+    let wanted = Identity { cluster_id: None, node_id: args.node_id, directory_id: rt.random_uuid() };
     let data_dir = DataDir::open(&disk, &path, &wanted).await.map_err(failure)?;
     let Identity { cluster_id, directory_id, .. } = data_dir.identity().clone();
     let cluster_id = cluster_id.ok_or_else(|| failure(format!("{} is in no cluster", path.display())))?;
@@ -144,7 +139,7 @@ async fn recover(rt: Rt, args: &Args) -> Result<Report, Failure> {
         observers: nodes(image.learners().values().collect()),
         topics: image.topic_count(),
         level: image.level(),
-        recovered_level: image.level_after_recovery(),
+        recovered_level: image.level().max(level::OLDEST),
         recovered: !lost.is_empty(),
     })
 }
@@ -155,7 +150,7 @@ async fn check_silent(
     survivor: &Survivor,
     me: &raft_log::Identity,
     lost: &BTreeSet<BrokerId>,
-) -> Result<(), Failure> {
+) -> Result<(), String> {
     let local = Local { cluster_id: None, node: me.node_id, directory_id: me.directory_id, holds_upgrade: false };
     let brokers = || survivor.image.brokers().values().filter(|broker| broker.id != me.node_id);
     let addresses = brokers().filter_map(|broker| Some((broker.id, broker.peer.clone()?)));
@@ -177,8 +172,8 @@ async fn check_silent(
     Ok(())
 }
 
-fn failure(reason: impl fmt::Display) -> Failure {
-    Failure::Final(reason.to_string())
+fn failure(reason: impl fmt::Display) -> String {
+    reason.to_string()
 }
 
 impl fmt::Display for Report {

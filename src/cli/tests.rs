@@ -183,11 +183,9 @@ fn help_names_every_flag_on_both_levels() {
 }
 
 #[test]
-fn an_operators_subcommand_takes_none_of_a_brokers_settings() {
-    let with_broken_variable = parse_in("health -b a:1,[::1]:2 --json", &[("CHRONIK_SHARDS", "many")]);
+fn a_subcommand_that_runs_no_broker_takes_none_of_its_settings() {
+    let with_broken_variable = parse_in("init-secure keys --hosts a --help", &[("CHRONIK_SHARDS", "many")]);
     std::assert_matches!(with_broken_variable, Ok(Action::Operate(_)));
-    assert!(refused("--kafka-port 1 health").contains("--kafka-port is for running a broker"));
-    assert!(refused("health --kafka-port 1").contains("unexpected argument"));
-    assert!(refused("broker list --bootstrap-server kafka1").contains("a host and a port"));
-    assert!(refused("partition list --timeout 0").contains("--timeout"));
+    assert!(refused("--kafka-port 1 convert").contains("--kafka-port is for running a broker"));
+    assert!(refused("recover-metadata --kafka-port 1").contains("unexpected argument"));
 }

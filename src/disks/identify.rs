@@ -97,7 +97,7 @@ mod tests {
                 TopicRecord { id: id(bits).topic_id.into(), name: "t".into(), partitions, ..Default::default() };
             Action::CreateTopics(CreateTopics { topics: vec![topic] })
         };
-        let level = Action::SetFeature(SetFeature { name: level::FEATURE.into(), level: level::DELETIONS });
+        let level = Action::SetFeature(SetFeature { name: level::FEATURE.into(), level: level::OLDEST });
         let delete = Action::DeleteTopics(DeleteTopics { ids: vec![id(DELETED).topic_id.into()], at_ms: 0 });
         let apply = |image: Image, action| image.apply(image.version() + 1, &Change::new(action)).unwrap().0;
         [level, create(DELETED), delete, create(LIVE)].into_iter().fold(Image::empty("c", []), apply)

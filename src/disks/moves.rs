@@ -35,7 +35,7 @@ use mesh::Mesh;
 use mesh::message::{Core, DirectoryMove, MoveError, PauseFollowing, Paused, ResumeFollowing};
 use metadata::controller::can_do_without;
 use metadata::image::{Image, Partition, ShardMap};
-use model::{PartitionId, level};
+use model::PartitionId;
 use storage::data_dir::places::Places;
 use uuid::Uuid;
 
@@ -72,9 +72,6 @@ impl Directories {
                 move_requests.remove(&id);
             }
             return Ok(());
-        }
-        if image.level() < level::DIRECTORIES {
-            return Err(MoveError::Level);
         }
         if dir.usage.get() >= Usage::Deleting || partition.offline.contains(&me) {
             return Err(MoveError::Storage);

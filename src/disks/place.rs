@@ -16,7 +16,7 @@ use std::sync::Arc;
 use cluster::publish::Publication;
 use mesh::Mesh;
 use metadata::image::{Image, ShardMap, Topic};
-use model::{PartitionId, level};
+use model::PartitionId;
 use runtime::shortage;
 use storage::data_dir::places::Places;
 use storage::disk::{DiskError, DiskErrorReason};
@@ -63,7 +63,7 @@ impl Directories {
                 let room = self.room_for(mesh, image, &new).await;
                 let mut places = Places::clone(&self.places.borrow());
                 self.spread(&mut placed, &mut places, image, &new, room);
-                if !places.is_supplemented() || image.level() < level::SUPPLEMENTS {
+                if !places.is_supplemented() {
                     let exists = |id: &PartitionId| image.topic(id.topic_id).or(newest.topic(id.topic_id)).is_some();
                     places.replicas.all_mut().retain(|id, _| exists(id));
                 }
@@ -140,7 +140,7 @@ impl Directories {
         let topics = BTreeSet::from_iter(new.iter().map(|id| id.topic_id)).into_iter().filter_map(|id| image.topic(id));
         let siblings = topics.flat_map(partitions_of).filter(|id| self.is_replica(image, *id) && !is_new.contains(id));
         let siblings = siblings.filter_map(|id| Some((id.topic_id, *places.replicas.get(&id)?)));
-        let mut spread = Spread::new(self.candidates(image), counts, siblings);
+        let mut spread = Spread::new(self.candidates(), counts, siblings);
         let map = ShardMap::local(image, self.setup.config.process.node_id, self.setup.shards);
         let mut largest_first = new.to_vec();
         largest_first.sort_by_key(|id| Reverse(room.size_of(*id)));
@@ -167,8 +167,8 @@ impl Directories {
 
     /// The directories that get new replicas: of those that work, the ones furthest from their limits. If none works, the
     /// one with the metadata does.
-    pub(super) fn candidates(&self, image: &Image) -> Vec<Uuid> {
-        let is_open = |dir: &&Directory| self.is_open(dir) && image.level() >= level::DIRECTORIES;
+    pub(super) fn candidates(&self) -> Vec<Uuid> {
+        let is_open = |dir: &&Directory| self.is_open(dir);
         let lowest = self.all.iter().filter(is_open).map(|dir| dir.usage.get()).min();
         let emptiest = self.all.iter().filter(is_open).filter(|dir| Some(dir.usage.get()) == lowest);
         let open: Vec<Uuid> = emptiest.filter_map(Directory::id).collect();

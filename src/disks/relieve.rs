@@ -34,7 +34,7 @@ impl Directories {
     /// The largest replica that may leave a full disk and fits on another, and the directory for it.
     pub(super) async fn choose_relief(&self, mesh: &Mesh) -> Option<(PartitionId, Uuid)> {
         let (sizes, image) = (self.sizes_of_open_logs(mesh).await, self.node.image());
-        let (room, targets) = (self.room_after_copies(mesh, &image, &[]).await, self.candidates(&image));
+        let (room, targets) = (self.room_after_copies(mesh, &image, &[]).await, self.candidates());
         let may_leave = |id: PartitionId| {
             let others_min = || self.min_insync_replicas(&image, id).max(OTHERS_MIN);
             self.get(self.place_of(id)).is_some_and(Directory::is_overfull)

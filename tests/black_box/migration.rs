@@ -76,7 +76,7 @@ fn neither_kafkas_file_nor_an_incomplete_conversion_starts_a_broker() {
 
     let renamed = folder.path().join("kafka.conf");
     fs::write(&renamed, properties).unwrap();
-    for (file, remedy) in [(settings, "replace FILL IN"), (renamed, "chronik-server convert")] {
+    for (file, remedy) in [(settings, "replace FILL IN"), (renamed, "convert")] {
         let (status, said) = Broker::run_to_end(&["--config", file.to_str().unwrap(), "run"], LIMIT);
         assert!(status.code() == Some(2) && said.contains(remedy), "{said}");
     }

@@ -142,6 +142,10 @@ fn the_man_page_and_the_completions_have_every_subcommand_and_flag() {
     assert!(subcommands.contains(&"raft-cluster".to_owned()), "{subcommands:?}");
     for subcommand in subcommands.iter().filter(|name| *name != "help") {
         assert!(page.contains(&format!(".SS {subcommand}\n")), "{subcommand}");
+        // These two run `chronik`, whose page has their flags.
+        if ["convert", "init-secure"].contains(&subcommand.as_str()) {
+            continue;
+        }
         let offered = succeed(Command::new("bash").args(["-c", offer, "bash", subcommand]).current_dir(&folder));
         let flags = listed(&server(&[subcommand, "--help"]), "Options:");
         assert!(flags.contains(&"--help".to_owned()), "{subcommand}: {flags:?}");

@@ -3,12 +3,14 @@
 //! Owns: `released/`, with two archives for each of [`RELEASES`]: one from a broker with two shards, and one from a
 //! cluster of three brokers. The brokers were killed, so the archives contain open segments and a journal.
 //! Invariants: an archive is never replaced. A release that changes a format gets its own archives.
-//! Not here: what the later formats have added (`features`), which only the single brokers hold.
+//! Not here: what the later formats have added (`features`), which only the single brokers hold; the
+//! hard cases of old metadata (`raise`).
 //!
 //! `CHRONIK_TEST_SERVER=BINARY CHRONIK_TEST_RELEASE=ITS_COMMIT cargo test --test black_box released` writes the
 //! archives of a release with its binary, and checks them with the same binary.
 
 mod features;
+pub(crate) mod raise;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -36,7 +38,8 @@ const TRIMMED: i64 = 37;
 /// The commit of a release, and the version of the format that it writes.
 type Release = (&'static str, u32);
 
-const RELEASES: [Release; 5] = [("57d6c99", 1), ("1bf4e3d", 2), ("aa947a46", 3), ("64c10a14", 4), ("06ce6cb8", 5)];
+const RELEASES: [Release; 6] =
+    [("57d6c99", 1), ("1bf4e3d", 2), ("aa947a46", 3), ("64c10a14", 4), ("06ce6cb8", 5), ("7e6473ab", 6)];
 
 #[test]
 fn the_current_broker_reads_all_data_of_released_brokers() {
@@ -145,7 +148,7 @@ fn produce_wide(brokers: &[&Broker], topic: &str, value: &str) {
     brokers.iter().for_each(|broker| _ = broker.connect().produce_to_all(topic, WIDE, &records).expect("a response"));
 }
 
-fn check(bootstrap: &str) {
+pub(crate) fn check(bootstrap: &str) {
     for (partition, codec) in (0..).zip(CODECS) {
         assert_holds(bootstrap, "codecs", partition, 0, &of_codec(codec));
     }
@@ -205,13 +208,17 @@ fn archive(commit: &str, kind: &str) -> PathBuf {
 }
 
 fn unpack(commit: &str, kind: &str) -> tempfile::TempDir {
-    let archive = File::open(archive(commit, kind)).expect("each release has an archive of each kind");
     let folder = temporary_folder("test-");
-    let mut tar = Command::new("tar").arg("-xC").arg(folder.path()).stdin(Stdio::piped()).spawn().expect("tar runs");
+    unpack_into(folder.path(), commit, kind);
+    folder
+}
+
+fn unpack_into(folder: &Path, commit: &str, kind: &str) {
+    let archive = File::open(archive(commit, kind)).expect("each release has an archive of each kind");
+    let mut tar = Command::new("tar").arg("-xC").arg(folder).stdin(Stdio::piped()).spawn().expect("tar runs");
     let input = tar.stdin.take().expect("it is piped");
     zstd::stream::copy_decode(archive, input).expect("tar reads the archive");
     assert!(tar.wait().expect("our own child").success());
-    folder
 }
 
 /// Calls `fill` with a new folder, and packs the folder into an archive.

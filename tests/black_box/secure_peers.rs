@@ -22,7 +22,7 @@ const PURPOSES: [Purpose; 5] = [
     Purpose::Raft,
     Purpose::Control,
     Purpose::Bootstrap,
-    Purpose::Replication { from_shard: 0, to_shard: 1, window_bytes: None, serves_reads: false },
+    Purpose::Replication { from_shard: 0, to_shard: 1, serves_reads: false },
     Purpose::Repair { to_shard: 1 },
 ];
 

@@ -35,7 +35,9 @@ impl Site {
     }
 
     fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(self.brokers[0].command.get_program());
+        let is_of_server = ["init-secure", "run", "check", "--"].iter().any(|first| words.starts_with(first));
+        let server = self.brokers[0].command.get_program();
+        let mut command = if is_of_server { Command::new(server) } else { Command::new(crate::support::broker::cli()) };
         command.env_clear().current_dir(self.folder.path()).args(words.split_whitespace());
         command
     }
@@ -91,7 +93,7 @@ fn a_standalone_broker_admits_the_generated_files_and_nothing_else() {
     site.start(0, &instructions);
     site.await_healthy(0);
 
-    let without_flag = site.run("brokers --command-config keys/client.properties");
+    let without_flag = site.run("broker list --command-config keys/client.properties");
     assert!(without_flag.status.success(), "bootstrap.servers is not used: {}", without_flag.stderr);
 
     let (address, conf, ca) = (site.address(0), site.path("kcat.conf"), site.path("ca.pem"));
@@ -185,6 +187,6 @@ fn a_subcommand_names_the_acl_that_its_user_lacks() {
     fs::write(site.path("shop.properties"), properties.replace("\"admin\"", "\"shop\"")).unwrap();
     site.start(0, &instructions);
     site.await_healthy(0);
-    let refused = site.run("balance off --command-config keys/shop.properties").stderr;
+    let refused = site.run("balance mode off --command-config keys/shop.properties").stderr;
     assert!(refused.contains("AlterConfigs") && refused.contains("chronik acl add"), "{refused}");
 }

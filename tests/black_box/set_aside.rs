@@ -39,7 +39,7 @@ fn await_records(broker: &Broker, topic: &str, offsets: Range<u8>) {
 }
 
 fn listed(page: &Manual) -> Vec<Value> {
-    page.json("set-aside")["directories"].as_array().expect("a list").clone()
+    page.json("partition set-aside")["directories"].as_array().expect("a list").clone()
 }
 
 fn name_of(directory: &Value) -> &str {
@@ -47,7 +47,7 @@ fn name_of(directory: &Value) -> &str {
 }
 
 fn await_health(page: &Manual, mentions_it: bool) {
-    let health = || page.shell("chronik-server health -b $BROKERS").stdout;
+    let health = || page.shell("chronik health -b $BROKERS").stdout;
     eventually(LIMIT, "health follows", || (health().contains("set-aside") == mentions_it).then_some(()));
 }
 
@@ -81,7 +81,7 @@ fn what_an_unclean_election_overrules_comes_back_with_its_offsets_and_a_deleted_
     await_health(&page, true);
 
     let page = page.with("NAME", name_of(aside));
-    let refused = page.shell("chronik-server set-aside --restore $NAME --topic orders -b $BROKERS");
+    let refused = page.shell("chronik partition set-aside --restore $NAME --topic orders -b $BROKERS");
     assert!(!refused.status.success() && refused.stderr.contains("already exists"), "{}", refused.stderr);
     assert!(page.run("What is set aside").contains(name_of(aside)));
     page.run("Bringing it back");
@@ -123,7 +123,8 @@ fn topics_that_older_metadata_lacks_are_kept_whole_until_they_are_restored_or_di
     );
     all.sort_by_key(|it| it["path"].as_str().is_some_and(|path| std::path::Path::new(path).starts_with(&first)));
     for (directory, topic) in [(&all[0], "of-second"), (&all[2], "of-first")] {
-        let command = format!("chronik-server set-aside --restore {} --topic {topic} -b $BROKERS", name_of(directory));
+        let command =
+            format!("chronik partition set-aside --restore {} --topic {topic} -b $BROKERS", name_of(directory));
         let restored = page.shell(&command);
         assert!(restored.status.success(), "{}", restored.stderr);
         await_records(&broker, topic, 0..100);

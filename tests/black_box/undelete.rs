@@ -26,7 +26,9 @@ fn values(bootstrap: &str, topic: &str) -> Vec<Vec<u8>> {
 }
 
 fn await_none_deleted(page: &Manual) {
-    eventually(LIMIT, "the topic is purged", || (page.json("deleted")["topics"] == json!([])).then_some(()));
+    eventually(LIMIT, "the topic is purged", || {
+        (page.json("topic list --deleted")["topics"] == json!([])).then_some(())
+    });
 }
 
 #[test]
@@ -82,14 +84,14 @@ fn clients_cannot_reach_a_deleted_topic_and_its_successor_inherits_nothing() {
         }
     }
     assert_eq!(wire.commit(&commit("g", "t", 0..1, 7, "")), 0);
-    let run = |words: &str| page.shell(&format!("chronik-server {words} -b $BROKERS"));
-    assert!(run("undelete t").stderr.contains("2 deleted topics had the name t"));
-    let deleted = page.json("deleted");
+    let run = |words: &str| page.shell(&format!("chronik {words} -b $BROKERS"));
+    assert!(run("topic undelete t").stderr.contains("2 deleted topics had the name t"));
+    let deleted = page.json("topic list --deleted");
     let [first, second] = [0, 1].map(|index| deleted["topics"][index]["id"].as_str().expect("text").to_owned());
-    assert!(run(&format!("undelete {first}")).stderr.contains("--as"));
-    assert!(run(&format!("undelete {first} --as old")).status.success());
-    assert!(run(&format!("purge {second}")).status.success());
-    assert!(run("purge t").stderr.contains("no deleted topic t"));
+    assert!(run(&format!("topic undelete {first}")).stderr.contains("--as"));
+    assert!(run(&format!("topic undelete {first} --as old")).status.success());
+    assert!(run(&format!("topic purge {second} --yes")).status.success());
+    assert!(run("topic purge t --yes").stderr.contains("no deleted topic t"));
     assert_eq!([values(&brokers, "old"), values(&brokers, "t")], [[b"old"], [b"3rd"]]);
     assert_eq!(wire.committed("g", "t"), Ok(7), "a purge leaves the offsets of the new topic alone");
     assert_eq!(wire.committed("g", "old"), Ok(1), "the offsets follow their topic");
@@ -123,7 +125,7 @@ fn a_running_consumer_reads_each_topic_of_a_name_without_a_gap() {
     reads(&new);
 
     load::delete_topic(&brokers, "t");
-    assert!(page(&brokers).shell(&format!("chronik-server undelete {first} -b $BROKERS")).status.success());
+    assert!(page(&brokers).shell(&format!("chronik topic undelete {first} -b $BROKERS")).status.success());
     reads(&old);
 }
 
@@ -167,7 +169,7 @@ fn a_deleted_topic_holds_up_no_move_and_health_names_its_partitions_without_a_le
     await_moving(1.0);
     ["orders", "scratch"].iter().for_each(|topic| load::delete_topic(&brokers, topic));
     await_moving(0.0);
-    let health = || page.shell("chronik-server health -b $BROKERS").stdout;
+    let health = || page.shell("chronik health -b $BROKERS").stdout;
     eventually(LIMIT, "health names it", || health().contains("deleted topic scratch has a partition").then_some(()));
 }
 
@@ -191,7 +193,7 @@ fn a_deleted_topic_is_purged_when_the_disk_needs_its_space() {
     wire.create_topic("t", 1, 1);
     assert_eq!(wire.produce("t", 0, -1, batch(&[b"value"])).error_code, 0);
     load::delete_topic(&broker.bootstrap(), "t");
-    assert_eq!(page.json("deleted")["topics"][0]["name"], "t");
+    assert_eq!(page.json("topic list --deleted")["topics"][0]["name"], "t");
     let ballast = "fallocate -l $(($(df -B1 --output=avail . | tail -1) - 8000000)) ballast";
     assert!(page.shell(&format!("cd '{}' && {ballast}", image.path().display())).status.success());
     await_none_deleted(&page);

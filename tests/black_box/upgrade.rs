@@ -1,23 +1,19 @@
 //! A loaded cluster is upgraded from an earlier build, one broker at a time: no record and no committed offset is lost,
-//! and no client gets an error. The upgrade is first held and rolled back, and then done again. Transactions
-//! go on meanwhile; after a build without them, they begin to work when it is finished. If the earlier build has tiered
-//! storage, uploads go on at each step, and the whole history is read back at the end. If it has share groups, one
-//! works throughout, and a new one begins at each step.
+//! and no client gets an error. The upgrade is first held and rolled back, and then done again. Transactions, uploads and
+//! a share group go on meanwhile, and a new share group begins at each step.
 //!
 //! Invariants: the next broker is stopped only when the upgraded one is ready, which implies that its replicas are in
 //! sync. Operators upgrade in the same way.
 //! Run it on a quiet machine: librdkafka gives up a commit after two quick retries while a coordinator loads.
 //! `CHRONIK_UPGRADE_FROM` is the earlier server, and `CHRONIK_UPGRADE_SECONDS` the least duration of the load.
-//! `CHRONIK_UPGRADE_WITHOUT_GROUPS` is for a build that has none.
 
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use harness::requests;
-use kafka_protocol::ResponseError;
+use model::level;
 
+use crate::released;
 use crate::support::broker::{Broker, Options};
-use crate::support::clients::succeed;
 use crate::support::cluster::{Cluster, LIMIT, NODES};
 use crate::support::load::create_topic;
 use crate::support::manual::Manual;
@@ -32,7 +28,6 @@ use crate::transactions::steady::Steady;
 
 const HOLD: &str = "--hold-upgrade";
 const PARTITIONS: usize = 6;
-/// As many as there are brokers, so that partitions move to other shards at the new metadata level.
 const SHARDS: u32 = 3;
 /// One phase before the upgrade, one after each of a broker's three changes of build, and one at the new metadata level.
 const PHASES: u32 = 11;
@@ -40,31 +35,24 @@ const PHASES: u32 = 11;
 #[test]
 #[ignore = "takes an earlier build: cargo xtask upgrade"]
 fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
-    let old = std::env::var_os("CHRONIK_UPGRADE_FROM").expect("`cargo xtask upgrade` names the earlier server");
+    let old = earlier_server();
     let phase = Duration::from_secs(number_from_environment("CHRONIK_UPGRADE_SECONDS").unwrap_or(0).into()) / PHASES;
-    let store =
-        succeed(Command::new(&old).env_clear().arg("--help")).contains("--remote-storage").then(Store::directory);
-    let options = Options { server: Some(old.clone().into()), ..store.as_ref().map(Flow::options).unwrap_or_default() };
+    let store = Store::directory();
+    let options = Options { server: Some(old.clone()), ..Flow::options(&store) };
     let mut cluster = Cluster::build(&[SHARDS; 3], |_| options.clone()).started();
     let bootstrap = cluster.bootstrap();
     let pump = load(&bootstrap, "upgraded");
-    let has_groups = std::env::var_os("CHRONIK_UPGRADE_WITHOUT_GROUPS").is_none();
-    let mut groups = if has_groups { start_groups(&bootstrap) } else { Vec::new() };
+    let mut groups = start_groups(&bootstrap);
     let old_level = level(&cluster[1]);
-    let has_transactions = old_level >= f64::from(model::level::TRANSACTIONS);
-    let (mut steady, mut errors) = (has_transactions.then(|| Steady::start(&cluster)), Vec::new());
-    let mut tiered = (old_level >= f64::from(model::level::TIERING)).then(|| Flow::start(&cluster));
-    let workers =
-        (old_level >= f64::from(model::level::SHARE_GROUPS)).then(|| Workers::start(&bootstrap, "upgraded", 3));
+    let (mut steady, mut errors) = (Steady::start(&cluster), Vec::new());
+    let mut tiered = Flow::start(&cluster);
+    let workers = Workers::start(&bootstrap, "upgraded", 3);
     let mut go_on = |step: &str, cluster: &Cluster, groups: &mut [(Group, Vec<Member>)]| {
         std::thread::sleep(phase);
         pump.advance_each(500);
-        steady.iter_mut().for_each(Steady::advance);
-        tiered.iter_mut().for_each(|tiered| tiered.advance(cluster));
-        if let Some(workers) = &workers {
-            workers
-                .advance_with(|| _ = workers.chronik(&format!("consume upgraded -g '{step}' --share -n 1 >/dev/null")));
-        }
+        steady.advance();
+        tiered.advance(cluster);
+        workers.advance_with(|| _ = workers.chronik(&format!("consume upgraded -g '{step}' --share -n 1 >/dev/null")));
         for (group, members) in groups {
             if !members.is_empty() {
                 group.advance_each(1000);
@@ -74,7 +62,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         }
     };
     go_on("before the upgrade", &cluster, &mut groups);
-    for (round, server) in [("held", None), ("rolled-back", Some(old.into())), ("upgraded", None)] {
+    for (round, server) in [("held", None), ("rolled-back", Some(old)), ("upgraded", None)] {
         for node in NODES {
             assert!(cluster[node].stop(LIMIT).success(), "{}", cluster[node].log_tail());
             let options = &mut cluster[node].options;
@@ -89,16 +77,7 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         }
         assert_eq!(NODES.map(|node| level(&cluster[node])), [old_level; 3]);
     }
-    if !has_transactions {
-        // The earlier build would serve aborted records, so there must be none while a broker can go back to it.
-        let find = requests::find_transaction_coordinator("shop");
-        assert_eq!(cluster[1].connect().ask(&find, 3).error_code, ResponseError::CoordinatorNotAvailable.code());
-    }
-    let page = Manual::open(&bootstrap);
-    eventually(LIMIT, "the upgrade is finished", || {
-        page.try_run("Holding an upgrade, and going back", 0).status.success().then_some(())
-    });
-    await_newest_level(&cluster);
+    finish_upgrade(&cluster);
     let check_transactions = commit_and_abort(&cluster);
     // Coordinators load their groups from what both builds have written.
     cluster.restart_each();
@@ -112,9 +91,9 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
         members.clear();
         group.check_committed();
     }
-    let (records, transactions) = (ends.iter().sum::<i64>(), steady.map_or(0, |it| it.finish(&cluster)));
-    workers.into_iter().for_each(|workers| workers.finish(records));
-    let tiered = tiered.map_or(0, Flow::finish);
+    let (records, transactions) = (ends.iter().sum::<i64>(), steady.finish(&cluster));
+    workers.finish(records);
+    let tiered = tiered.finish();
     println!(
         "{records} local and {tiered} tiered records, {transactions} transactions and {} groups: nothing is lost",
         groups.len()
@@ -122,18 +101,39 @@ fn a_rolling_upgrade_loses_nothing_and_no_client_gets_an_error() {
     assert!(errors.is_empty(), "consumers got errors:\n{}", errors.join("\n"));
 }
 
-/// The first release has no such metric, and is at level 1.
-fn level(broker: &Broker) -> f64 {
-    broker.scrape().get("chronik_metadata_level").copied().unwrap_or(1.0)
+#[test]
+#[ignore = "takes an earlier build: cargo xtask upgrade"]
+fn a_broker_does_not_serve_in_a_running_cluster_of_a_lower_level_and_names_the_remedy() {
+    let (mut cluster, _folder) = released::raise::held_at(11);
+    NODES.iter().for_each(|node| cluster[*node].options.server = Some(earlier_server()));
+    cluster.launch(&NODES);
+    assert!(cluster[3].stop(LIMIT).success());
+    cluster[3].options.server = None;
+    cluster[3].launch_only();
+    assert!(!cluster[3].wait(LIMIT).success());
+    assert!(cluster[3].log().contains("Run `chronik broker finish-upgrade`"), "{}", cluster[3].log_tail());
+    assert_eq!(level(&cluster[1]), 11.0);
+
+    finish_upgrade(&cluster);
+    cluster.launch(&[3]);
+    cluster.await_in_sync(&NODES);
+    released::check(&cluster.bootstrap());
 }
 
-/// Waits until every broker is at the metadata level of a new cluster of today's build.
-fn await_newest_level(cluster: &Cluster) {
-    let fresh = Broker::start();
-    eventually(LIMIT, "the metadata level rises", || {
-        NODES.iter().all(|node| level(&cluster[*node]) == level(&fresh).max(2.0)).then_some(())
+fn earlier_server() -> PathBuf {
+    std::env::var_os("CHRONIK_UPGRADE_FROM").expect("`cargo xtask upgrade` names the earlier server").into()
+}
+
+fn level(broker: &Broker) -> f64 {
+    broker.scrape()["chronik_metadata_level"]
+}
+
+fn finish_upgrade(cluster: &Cluster) {
+    let page = Manual::open(&cluster.bootstrap());
+    eventually(LIMIT, "the upgrade is finished", || {
+        page.try_run("Holding an upgrade, and going back", 0).status.success().then_some(())
     });
-    println!("the metadata is at level {}", level(&fresh));
+    eventually(LIMIT, "the metadata level rises", || (level(&cluster[1]) == f64::from(level::NEWEST)).then_some(()));
 }
 
 fn load(bootstrap: &str, topic: &str) -> Pump {

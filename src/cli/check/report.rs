@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use operator::table::printable;
+use program::output::printable;
 use serde::Serialize;
 use units::count;
 

@@ -17,7 +17,7 @@ use mesh::Mesh;
 use mesh::message::{Core, DescribeLoad, ShardLoad};
 use metadata::controller::balancer::{DiskLoad, DiskSpace, LoadReport, PartitionLoad};
 use metadata::request::ReportLoad;
-use model::{BrokerId, PartitionId, ShardId, level};
+use model::{BrokerId, PartitionId, ShardId};
 use runtime::Rt;
 
 use crate::disks::Directories;
@@ -44,9 +44,9 @@ pub(super) async fn report(
     let (broker, mut counted) = (setup.config.process.node_id, Counted::new());
     let (mut told, mut told_at): (Option<BrokerId>, _) = (None, rt.now());
     loop {
-        let (controller, has_balancer) = (node.image().controller(), node.image().level() >= level::BALANCE);
+        let controller = node.image().controller();
         told = told.filter(|_| told == controller && rt.now().since(told_at) < interval);
-        if has_balancer && controller.is_some() && told.is_none() {
+        if controller.is_some() && told.is_none() {
             let shards = (0..setup.shards).map(|shard| mesh.call(Core::Shard(ShardId(shard)), DescribeLoad));
             let Ok(shards) = join_all(shards).await.into_iter().collect::<Result<Vec<_>, _>>() else { return };
             let replicas = shards.iter().flat_map(|shard| &shard.replicas);

@@ -21,7 +21,7 @@ use metadata::request::{
     ReportMissingLogs, SubmitError,
 };
 use metrics::{Metrics, State};
-use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults, level};
+use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ReplicationDefaults};
 use runtime::Rt;
 use runtime::local::Pulse;
 
@@ -133,11 +133,10 @@ impl Session {
         }
     }
 
-    /// Tells the controller this broker's defaults, unless the metadata has them or cannot hold them yet.
+    /// Tells the controller this broker's defaults, unless the metadata has them.
     async fn declare(&self, defaults: ReplicationDefaults) {
         let (image, broker, epoch) = (self.node.image(), self.broker, self.epoch);
-        if image.level() >= level::DEFAULTS
-            && image.defaults_of(broker) != Some(defaults)
+        if image.defaults_of(broker) != Some(defaults)
             && let Err(error) = self.ask(DeclareDefaults { broker, epoch, defaults }).await
         {
             tracing::debug!(%error, "cannot declare the replication defaults; retrying after the next heartbeat");
@@ -147,8 +146,7 @@ impl Session {
     /// As [`Session::declare`], for the settings that delete.
     async fn declare_deleting(&self, settings: &Configs) {
         let (image, broker, epoch) = (self.node.image(), self.broker, self.epoch);
-        if image.level() >= level::DELETING_SETTINGS
-            && image.declared_settings(broker) != Some(settings)
+        if image.declared_settings(broker) != Some(settings)
             && let Err(error) =
                 self.ask(DeclareSettings { broker, epoch, settings: Vec::from_iter(settings.clone()) }).await
         {

@@ -87,7 +87,7 @@ fn its_votes_follow_a_switch_of_sites_and_return_after_a_renewal() {
 
     cluster.remove_node(8);
     await_stand_in(&cluster, true);
-    assert!(Manual::open(&cluster.bootstrap()).shell("chronik-server add-voter 2 -b $BROKERS").status.success());
+    assert!(Manual::open(&cluster.bootstrap()).shell("chronik broker add-voter 2 -b $BROKERS").status.success());
     await_stand_in(&cluster, false);
 }
 

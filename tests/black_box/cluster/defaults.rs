@@ -126,7 +126,7 @@ fn a_broker_that_joins_without_settings_deletes_nothing_that_the_others_keep() {
     await_deleted("witness", 2);
     assert_eq!(offsets(&cluster.bootstrap(), "kept", 0), (0, 1));
     assert_eq!(wire.config((TOPIC, "kept"), "retention.ms"), "-1");
-    let health = Manual::open(&cluster.bootstrap()).shell("chronik-server health -b $BROKERS").stdout;
+    let health = Manual::open(&cluster.bootstrap()).shell("chronik health -b $BROKERS").stdout;
     assert!(health.contains("log.retention.ms: all use -1, which keeps most, but broker 4 has 1"), "{health}");
 
     assert_eq!(wire.alter_config((BROKER, ""), SET, "log.retention.ms", "1").0, 0);

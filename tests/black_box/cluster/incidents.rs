@@ -18,7 +18,7 @@ fn the_subcommands_say_what_is_wrong_while_brokers_fail() {
     assert_eq!(page.run("Which partitions?"), "no partition is in trouble\n");
     assert_eq!(page.run("What is being moved?"), "no replica is being moved\n");
     assert_eq!(page.run("Which brokers?").matches(" live").count(), 3);
-    let broker = &page.json("brokers")["brokers"][1];
+    let broker = &page.json("broker list")["brokers"][1];
     assert_eq!((&broker["id"], &broker["replicas"]), (&json!(2), &json!(3)));
     assert!(broker["stored_bytes"].as_u64() > Some(0) && broker["free_bytes"].as_u64() > Some(0), "{broker}");
 
@@ -46,8 +46,8 @@ fn the_subcommands_say_what_is_wrong_while_brokers_fail() {
     eventually(LIMIT, "no controller is known", || page.json("health")["controller"].is_null().then_some(()));
     assert!(page.try_run("Is the cluster healthy?", 0).stdout.contains("no controller"));
     assert_eq!(page.run("Which brokers?").matches(" live").count(), 1);
-    assert_eq!(page.json("partitions")["is_outdated"], true);
-    let refused = page.shell("chronik-server plan -b $BROKERS");
+    assert_eq!(page.json("partition list")["is_outdated"], true);
+    let refused = page.shell("chronik balance plan -b $BROKERS");
     assert!(refused.stderr.contains("A lost majority"), "{}", refused.stderr);
 
     cluster.kill(&[3]);

@@ -12,7 +12,7 @@ use crate::support::cluster::Cluster;
 fn a_refused_peer_gets_the_reason() {
     let cluster = Cluster::start();
     let good = hello(&cluster, 1, Purpose::Raft);
-    let replication = Purpose::Replication { from_shard: 0, to_shard: 7, window_bytes: None, serves_reads: false };
+    let replication = Purpose::Replication { from_shard: 0, to_shard: 7, serves_reads: false };
     for (bad, why) in [
         (Hello { format: PEER_FORMAT + 1, ..good.clone() }, "your format is"),
         (

@@ -13,13 +13,13 @@ fn a_broker_is_demoted_and_promoted_and_its_links_are_measured() {
     let mut cluster = Cluster::with(&["leader.imbalance.check.interval.seconds=1"]);
     assert_eq!(cluster.create_topic_with(1, "orders", 3, 3), 0);
     let page = Manual::open(&cluster.bootstrap());
-    let leaders_of_3 = || page.json("brokers")["brokers"][2]["leaders"].clone();
+    let leaders_of_3 = || page.json("broker list")["brokers"][2]["leaders"].clone();
     eventually(LIMIT, "broker 3 leads", || (leaders_of_3() == json!(1)).then_some(()));
 
     assert_eq!(page.shell("chronik broker demote 3 -b $BROKERS").stdout, "broker 3 is demoted, and leads nothing\n");
     eventually(LIMIT, "all brokers know that", || (leaders_of_3() == json!(0)).then_some(()));
     assert!(page.shell("chronik health -b $BROKERS").stdout.contains("note: Broker 3 is demoted"));
-    assert_eq!(page.json("brokers")["brokers"][2]["demoted"], true);
+    assert_eq!(page.json("broker list")["brokers"][2]["demoted"], true);
     assert!(!page.shell("chronik broker demote 9 -b $BROKERS").status.success());
     assert_eq!(page.shell("chronik broker promote 3 -b $BROKERS").stdout, "broker 3 is no longer demoted\n");
     eventually(LIMIT, "broker 3 leads again", || (leaders_of_3() == json!(1)).then_some(()));

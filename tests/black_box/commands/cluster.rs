@@ -56,7 +56,7 @@ fn an_operator_needs_no_other_tool() {
     cancel_too_late(it, &first);
     lose_the_coordinator(it, cluster);
 
-    it.ends("remove-voter 3", 0, "warning: this will leave 2 voters");
+    it.ends("broker remove-voter 3", 0, "warning: this will leave 2 voters");
     it.ends("broker voters", 0, "observer");
     it.shows("health", 3, "only 2 voters");
     it.ends("broker wait 1 --until stoppable --max-wait 0", 1, "1 of 2 voters");

@@ -312,8 +312,8 @@ impl Cli {
         self.shows("config get max.connections.per.ip", "/value", "500");
         self.run("config unset max.connections.per.ip");
         self.shows("config get max.connections.per.ip", "/source", "default");
-        self.run("log-level error");
-        self.shows("log-level", "/levels/0", json!({"broker": 1, "logger": "root", "level": "error"}));
+        self.run("broker log-level error");
+        self.shows("broker log-level", "/levels/0", json!({"broker": 1, "logger": "root", "level": "error"}));
     }
 }
 

@@ -152,7 +152,7 @@ fn a_quota_does_not_delay_what_is_done() {
 fn a_command_fails_if_its_output_cannot_be_written() {
     let broker = broker();
     run(&broker, "produce t", "a");
-    for line in ["health", "brokers --json", "topic list", "consume t -g g -e", "topic --help"] {
+    for line in ["health", "broker list --json", "topic list", "consume t -g g -e", "topic --help"] {
         let output = command(&broker, line).stdout(File::create("/dev/full").unwrap()).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{line}");
     }

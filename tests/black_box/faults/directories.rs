@@ -32,7 +32,6 @@ fn a_directory_is_added_and_its_replicas_never_begin_empty_by_themselves() {
 
     broker.set_log_dirs(&[&second, &first]);
     broker.launch();
-    broker.await_further_dirs();
     assert_eq!(broker.connect().create_topic("new", PARTITIONS, 1).error_code, 0);
     assert_eq!((produce(&broker, "old"), produce(&broker, "new")), (vec![Some(1); 4], vec![Some(0); 4]));
     let held = broker.log_dir(&second).replicas;
@@ -93,7 +92,6 @@ fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal
     let (first, second) = (broker.data_dir(), broker.second_dir());
     broker.set_log_dirs(&[&first, &second]);
     broker.launch();
-    broker.await_further_dirs();
     assert_eq!(broker.connect().create_topic("t", PARTITIONS, 1).error_code, 0);
     assert_eq!(produce(&broker, "t"), [Some(0); 4]);
     assert_eq!(Wire::to_coordinator(&broker.bootstrap(), "g").commit(&commit("g", "t", 0..1, 1, "")), 0);
@@ -117,7 +115,7 @@ fn an_unclean_election_gives_up_the_replicas_of_a_replaced_disk_also_in_internal
     let page = Manual::open(&broker.bootstrap()).confirming("elect --unclean");
     page.run("Unclean elections");
     for round in 0..2 {
-        assert!(page.shell("chronik-server partitions -b $BROKERS").status.success(), "all partitions have leaders");
+        assert!(page.shell("chronik partition list -b $BROKERS").status.success(), "all partitions have leaders");
         let expected = (0..PARTITIONS).map(|index| Some(round + i64::from(!held.contains(&("t".into(), index)))));
         assert_eq!(produce(&broker, "t"), Vec::from_iter(expected));
         broker.kill();
@@ -156,7 +154,6 @@ fn an_added_replica_goes_to_the_directory_that_is_named_after_its_move_has_begun
     // The first then gets a replica only if it is named.
     cluster[3].set_log_dirs(&[&second]);
     let cluster = cluster.started();
-    cluster[3].await_further_dirs();
     let holds = |dir, topic: &str| cluster[3].log_dir(dir).replicas.contains(&(topic.to_owned(), 0));
     let choose_first = |topic: &str| {
         let ask = || Some(cluster[3].move_replica(topic, 0, &first)).filter(|code| *code != REPLICA_NOT_AVAILABLE);
@@ -199,7 +196,6 @@ fn a_replica_is_listed_at_every_moment_of_its_move() {
     let (first, second) = (cluster[3].data_dir(), cluster[3].second_dir());
     cluster[3].set_log_dirs(&[&first, &second]);
     let cluster = cluster.started();
-    cluster[3].await_further_dirs();
     assert_eq!(cluster.create_topic_with(1, "t", REPLICAS, 3), 0);
     (0..REPLICAS).for_each(|index| cluster.produce(1, "t", index, -1, b"value"));
     let mut wire = cluster[3].connect();

@@ -35,7 +35,6 @@ fn a_move_to_a_disk_at_its_limit_waits_and_deletes_nothing() {
     let options =
         Options::with(&["log.dir.usage.max.percent=50", "log.dir.usage.policy=delete-oldest", "balance.mode=off"]);
     let mut cluster = Cluster::build(&[1; 3], |node| images[node as usize - 1].hold(options.clone())).started();
-    cluster[1].await_further_dirs();
     cluster[1].connect().create_topic_on("t", &[1, 2], &[SEGMENTS, ("retention.ms", "-1")]);
     (0..RECORDS).for_each(|_| cluster.produce(1, "t", 0, -1, &VALUE));
     // A copy at full speed would end between two looks at the disk.
@@ -113,7 +112,6 @@ fn a_disk_at_its_limit_refuses_producers_or_has_the_oldest_segments_deleted() {
     let of_node = |node: i32| images[node as usize - 1].hold(options.clone());
     let mut cluster = Cluster::build(&[1, 1, 2], of_node).started();
     let (bootstrap, dir, mut leader) = (cluster.bootstrap(), cluster[3].data_dir(), cluster[1].connect());
-    cluster[1].await_further_dirs();
     leader.create_topic_on("table", &NODES, &[SEGMENTS, ("cleanup.policy", "compact")]);
     leader.create_topic_on("old", &[3, 1, 2], &[SEGMENTS]);
     leader.create_topic_on("new", &NODES, &[SEGMENTS]);

@@ -35,9 +35,9 @@ fn leaders(cluster: &Cluster, topic: &str, partitions: i32, nodes: &[i32]) -> Ve
 
 fn await_rest(page: &Manual) {
     eventually(LIMIT * 3, "the balancer is at rest", || {
-        let plan = page.json("plan");
+        let plan = page.json("balance plan");
         let is_done = plan["move_count"] == 0 && plan["is_planning"] == false;
-        (is_done && page.json("moves")["moves"] == json!([])).then_some(())
+        (is_done && page.json("partition moves")["moves"] == json!([])).then_some(())
     });
 }
 
@@ -66,7 +66,7 @@ fn a_fourth_broker_gets_its_share_and_is_removed_again_under_load() {
         eventually(LIMIT * 3, &format!("the leaders of {topic} are spread"), is_even);
     }
     await_rest(&page);
-    assert_eq!(page.json("brokers")["brokers"][3]["replicas"], (27 + 6) / 4 + 24 / 4);
+    assert_eq!(page.json("broker list")["brokers"][3]["replicas"], (27 + 6) / 4 + 24 / 4);
     group.advance_each(100);
     advance(&table, 100);
 
@@ -97,13 +97,13 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
     assert_eq!(cluster.create_topic_with(1, "orders", 4, 3), 0);
     (0..4).for_each(|partition| cluster.produce(1, "orders", partition, -1, b"a record"));
     let page = Manual::open(&cluster.bootstrap()).replacing("broker remove 4", "broker remove 1");
-    let replicas = |node: usize| page.json("brokers")["brokers"][node - 1]["replicas"].clone();
+    let replicas = |node: usize| page.json("broker list")["brokers"][node - 1]["replicas"].clone();
     for (node, why) in
         [(1, "factor of orders is higher"), (2, "default.replication.factor is 3"), (9, "No broker with id 9")]
     {
         // Brokers declare their defaults a heartbeat after the cluster has formed.
         eventually(LIMIT, &format!("the refusal says: {why}"), || {
-            let refused = page.shell(&format!("chronik-server remove-node {node} -b $BROKERS"));
+            let refused = page.shell(&format!("chronik broker remove {node} --yes -b $BROKERS"));
             assert_eq!(refused.status.code(), Some(1), "{}", refused.stderr);
             refused.stderr.contains(why).then_some(())
         });
@@ -125,7 +125,7 @@ fn advice_waits_for_the_operator_and_a_dead_voter_is_rebuilt_and_removed() {
 
     (0..4).for_each(|partition| cluster.reassign(1, "orders", partition, &[1, 2, 3]));
     eventually(LIMIT, "moves are only advised", || {
-        (page.json("plan")["advised_count"].as_u64() > Some(2)).then_some(())
+        (page.json("balance plan")["advised_count"].as_u64() > Some(2)).then_some(())
     });
     await_rest(&page);
     assert!(page.run("Balancing").contains("assigned by hand") && replicas(4) == 0);

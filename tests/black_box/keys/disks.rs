@@ -25,7 +25,6 @@ const PLAIN_PARTITIONS: usize = 6;
 const STORAGE_ERROR: i16 = 56;
 
 fn start_load(cluster: &Cluster) -> Load {
-    NODES.iter().for_each(|node| cluster[*node].await_further_dirs());
     Load::start(cluster, PLAIN_PARTITIONS, 1)
 }
 
@@ -115,7 +114,6 @@ fn a_replica_that_comes_back_avoids_its_failed_directory() {
     let second = cluster[2].second_dir();
     symlink(disk.path(), &second).expect("a new name");
     cluster.launch(&NODES);
-    cluster[2].await_further_dirs();
     cluster.create_topic_with(1, "t", 4, 3);
     let [index, other] = eventually(LIMIT, "two replicas are there", || {
         cluster[2].log_dir(&second).replicas.into_iter().map(|(_, index)| index).collect::<Vec<_>>().try_into().ok()
@@ -141,7 +139,6 @@ fn a_replica_that_comes_back_avoids_its_failed_directory() {
 #[ignore = "needs cargo xtask tools"]
 fn kafkas_tool_and_ours_move_replicas_between_directories() {
     let cluster = with_two_dirs().started();
-    NODES.iter().for_each(|node| cluster[*node].await_further_dirs());
     create_topic(&cluster.bootstrap(), "plain", 1, &[]);
     let pump = Pump::start(&cluster.bootstrap(), "plain", 1, 1);
     pump.advance(30);

@@ -14,8 +14,7 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 pub(crate) use self::files::{Files, password};
 pub(crate) use self::link::Link;
 use crate::support::broker::{Broker, Options, free_port};
-use crate::support::cluster::{Cluster, LIMIT, NODES};
-use crate::support::eventually;
+use crate::support::cluster::{Cluster, NODES};
 use crate::support::wire::Wire;
 
 /// Turns ACLs on, with `admin` as the super user.
@@ -78,13 +77,7 @@ impl DerefMut for Secured {
 pub(crate) fn start_cluster(prepare: impl Fn(i32, &mut Broker)) -> Cluster {
     let mut cluster = Cluster::new(3, &Options::default());
     NODES.iter().for_each(|node| prepare(*node, &mut cluster[*node]));
-    let cluster = cluster.started();
-    eventually(LIMIT, "the metadata level is raised", || {
-        let is_raised =
-            |node: &i32| cluster[*node].metric("chronik_metadata_level") == Some(model::level::NEWEST.into());
-        NODES.iter().all(is_raised).then_some(())
-    });
-    cluster
+    cluster.started()
 }
 
 impl Broker {

@@ -6,8 +6,6 @@ use std::path::{Path, PathBuf};
 use harness::requests;
 
 use super::broker::Broker;
-use super::cluster::LIMIT;
-use super::eventually;
 use super::wire::Wire;
 
 pub(crate) type Replica = (String, i32);
@@ -47,12 +45,6 @@ impl Broker {
     /// A further data directory in the broker's own folder.
     pub(crate) fn second_dir(&self) -> PathBuf {
         self.data_dir().with_file_name("second")
-    }
-
-    /// Waits until the metadata level allows replicas outside the directory with the metadata.
-    pub(crate) fn await_further_dirs(&self) {
-        let level = || self.metric("chronik_metadata_level").filter(|level| *level >= model::level::DIRECTORIES.into());
-        eventually(LIMIT, "the metadata level is raised", level);
     }
 
     pub(crate) fn log_dir(&self, path: &Path) -> LogDir {

@@ -99,9 +99,9 @@ impl Manual {
         run(bash.current_dir(self.folder.path()), &[], LIMIT)
     }
 
-    /// Runs `chronik-server ARGUMENTS --json` against the brokers, and parses what it prints.
+    /// Runs `chronik ARGUMENTS --json` against the brokers, and parses what it prints.
     pub(crate) fn json(&self, arguments: &str) -> serde_json::Value {
-        let Output { stdout, stderr, .. } = self.shell(&format!("chronik-server {arguments} -b $BROKERS --json"));
+        let Output { stdout, stderr, .. } = self.shell(&format!("chronik {arguments} -b $BROKERS --json"));
         serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{arguments}: {error}\n{stdout}\n{stderr}"))
     }
 
@@ -141,6 +141,6 @@ fn function(name: &str, command: &Command) -> String {
 #[test]
 fn an_id_that_contains_the_name_of_a_program_needs_no_program() {
     let found = |commands| other_programs_in(commands).collect::<Vec<_>>();
-    assert!(found("chronik-server undelete 3Xjq-jq_curlA9 -b $BROKERS").is_empty());
+    assert!(found("chronik topic undelete 3Xjq-jq_curlA9 -b $BROKERS").is_empty());
     assert_eq!(found("id=$(curl -s $URL|jq .id)"), ["curl", "jq"]);
 }

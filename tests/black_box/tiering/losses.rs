@@ -21,13 +21,13 @@ fn accept_loss_of_second_upload(broker: &Broker) {
     let manual = Manual::open(&broker.bootstrap());
     let chronik = |line: &str| manual.shell(&format!("chronik {line} -b $BROKERS"));
     let listed = eventually(LIMIT, "the loss is listed", || {
-        Some(chronik("partitions")).filter(|it| it.stdout.contains("lost-offsets"))
+        Some(chronik("partition list")).filter(|it| it.stdout.contains("lost-offsets"))
     });
     assert!(!listed.status.success() && listed.stdout.contains("t-0: offsets 10-19 "), "{}", listed.stdout);
     assert!(!chronik("health").status.success());
     assert_eq!(manual.json("health")["lost_offsets"], 1);
-    assert!(chronik("accept-loss t-0 10-20").stderr.contains("no broker reports all"));
-    let accepted = chronik("accept-loss t-0 10-19 --yes");
+    assert!(chronik("partition accept-loss t-0 10-20").stderr.contains("no broker reports all"));
+    let accepted = chronik("partition accept-loss t-0 10-19 --yes");
     assert!(accepted.status.success(), "{}{}", accepted.stdout, accepted.stderr);
     eventually(LIMIT, "the cluster is healthy", || chronik("health").status.success().then_some(()));
 }

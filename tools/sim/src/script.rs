@@ -75,9 +75,9 @@ impl Cluster {
         let all = cluster.brokers();
         all.iter().for_each(|broker| cluster.start(*broker));
         cluster.until_ready(&all);
-        cluster.until("all brokers know each other, at the newest level", |it| {
+        cluster.until("all brokers know each other", |it| {
             let images = all.iter().map(|broker| it.image_of(*broker).expect("it is ready"));
-            images.into_iter().all(|it| it.live_brokers().count() == all.len() && it.level() == model::level::NEWEST)
+            images.into_iter().all(|it| it.live_brokers().count() == all.len())
         });
         cluster
     }

@@ -30,9 +30,6 @@ pub(crate) struct Options {
     /// Use this built server instead of a commit.
     #[arg(long, value_name = "PATH")]
     from_server: Option<PathBuf>,
-    /// Runs no consumer groups, for an earlier build that has none.
-    #[arg(long)]
-    without_groups: bool,
     /// Least duration of the load.
     #[arg(long, default_value_t = 60)]
     seconds: u32,
@@ -43,10 +40,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Some(server) => server.canonicalize().with_context(|| server.display().to_string())?,
         None => build_optimised(&options.from)?,
     };
-    let mut tests = Tests::of(&[TESTS]).env(EARLIER_SERVER, old).set("CHRONIK_UPGRADE_SECONDS", options.seconds);
-    if options.without_groups {
-        tests = tests.set("CHRONIK_UPGRADE_WITHOUT_GROUPS", 1);
-    }
+    let tests = Tests::of(&[TESTS]).env(EARLIER_SERVER, old).set("CHRONIK_UPGRADE_SECONDS", options.seconds);
     tests.with_clients().run()
 }
 

@@ -134,7 +134,7 @@ pub enum StartQuery {
 pub enum Start {
     Found(Progress),
     /// The start offset is not known yet, and the leader will choose it at the group's first fetch. This happens if the
-    /// leader runs an earlier release, or if its search by timestamp takes too long.
+    /// leader's search by timestamp takes too long.
     Deferred,
 }
 

@@ -60,8 +60,3 @@ pub enum EnlistError {
     #[error("the transaction is ending")]
     Ending,
 }
-
-impl EnlistError {
-    /// From this metadata level on, every broker can decode [`EnlistError::Ending`].
-    pub const ENDING_SINCE_LEVEL: u32 = 9;
-}

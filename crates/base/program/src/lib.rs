@@ -1,7 +1,8 @@
 //! What the programs have in common: the identity of their build, their man pages, their shell completions,
-//! and care for secrets on their command lines.
+//! their output, and care for secrets on their command lines.
 
 mod manual;
+pub mod output;
 pub mod reference;
 mod secrets;
 pub mod version;

@@ -130,7 +130,7 @@ impl Shared {
     async fn ask(&self, broker: BrokerId, question: &Question, limit: Duration) -> Result<Report, Unanswered> {
         let question = serde_json::to_string(question).expect("plain data can be written");
         let answer = tokio::time::timeout(limit, self.link.to_peers.ask(ToPeer { broker, question })).await;
-        serde_json::from_str(&answer.ok().flatten().ok_or(Unanswered::Silent)??).map_err(|_| Unanswered::EarlierBuild)
+        serde_json::from_str(&answer.ok().flatten().ok_or(Unanswered::Silent)??).map_err(|_| Unanswered::Silent)
     }
 
     /// The report, with the details that the question opens.

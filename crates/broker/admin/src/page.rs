@@ -45,10 +45,12 @@ use runtime::Rt;
 
 use super::report::{Question, Report};
 use super::timeline::Timeline;
-use super::timeline::collect::EARLIER_BUILD_INTERVALS;
 use super::{ANSWER_MAX, Shared, lock};
 use query::{PageQuery, Tab};
 use rows::Rows;
+
+/// How many of a report's samples may not have been collected yet.
+const NEWEST_SAMPLES: usize = 5;
 
 struct View<'a> {
     me: BrokerId,
@@ -108,7 +110,7 @@ pub(super) async fn status(shared: &Shared, query: &str) -> String {
     let mut timeline = lock(&shared.timeline);
     // The newest samples may not have been collected yet.
     for (broker, Report { history, .. }) in view.answers() {
-        timeline.fill(broker, history[..history.len().min(EARLIER_BUILD_INTERVALS)].into());
+        timeline.fill(broker, history[..history.len().min(NEWEST_SAMPLES)].into());
     }
     frame::around(&view, &content(&view, &timeline)).into_string()
 }

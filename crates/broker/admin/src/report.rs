@@ -86,9 +86,9 @@ pub(super) struct Report {
     /// The number of groups that match the filter.
     pub(super) group_count: usize,
     pub(super) queues: Excerpt<queues::Queue>,
-    /// Repeats [`Question::groups_of`]. An earlier build ignores that, and lists the groups of all topics.
+    /// Repeats [`Question::groups_of`], without which 0.12.0 does not show the groups.
     pub(super) groups_of: Option<String>,
-    /// This and the following answer the question's fields of the same names. An earlier build gives none.
+    /// This and the following answer the question's fields of the same names.
     pub(super) group: Option<group::Opened>,
     pub(super) broker: Option<broker::Detail>,
     pub(super) transactions: Option<transactions::Listed>,
@@ -132,7 +132,7 @@ impl Disk {
 pub(super) struct Topic {
     /// Of the partitions that this broker leads.
     pub(super) size: i64,
-    /// Bytes produced and consumed per second. An earlier build has none at the first question.
+    /// Bytes produced and consumed per second.
     pub(super) rates: Option<[f64; 2]>,
     pub(super) is_copy_stalled: bool,
 }

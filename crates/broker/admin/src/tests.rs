@@ -202,7 +202,7 @@ fn clients_and_the_metric_get_the_troubles_of_the_page_and_only_some_fail_health
 }
 
 #[test]
-fn advice_leaves_the_page_healthy_and_what_an_earlier_build_lacks_is_named() {
+fn advice_leaves_the_page_healthy() {
     let (link, metrics, mut config) = (Arc::<Link>::default(), Arc::new(Metrics::new(1)), config());
     config.process.node_id = BrokerId(1);
     link.images.put(image_of(&[1, 2, 3]));
@@ -222,8 +222,8 @@ fn advice_leaves_the_page_healthy_and_what_an_earlier_build_lacks_is_named() {
         assert!(parts.iter().all(|part| page.contains(part)), "{page}");
     };
     shows("/", &["<title>Healthy", "<strong>Healthy", "open beyond every timeout"]);
-    shows("/?view=transactions", &["4,321", "lacks the transactions of broker 2, 3"]);
-    shows("/?broker=2", &["runs an earlier build"]);
+    shows("/?view=transactions", &["4,321"]);
+    shows("/?broker=2", &["is starting"]);
     metrics.shard(0).logs_offline.set(1);
     shows("/", &["<title>⚠ 1 problem", "<strong>In trouble"]);
     admin.stop();
@@ -290,10 +290,6 @@ fn pages_say_why_a_coordinator_shows_no_group() {
         }
         page.join().expect("a page")
     };
-    let earlier = Some(r#"{"groups": [{"id": "g", "lag": 1234}], "group_count": 1}"#);
-    let [group, topic] = ["/?group=g", "/?topic=orders"].map(|path| page(path, earlier));
-    assert!(group.contains("Broker 2 coordinates this group, but runs an earlier build") && group.contains("1,234"));
-    assert!(topic.contains("lacks the groups of broker 2, 3") && !topic.contains("1,234"));
     assert!(page("/?group=g", None).contains("this group, but does not answer"));
     assert!(page("/?group=g", Some(r#"{"group": "Pending"}"#)).contains("still loading"));
     admin.stop();

@@ -36,12 +36,12 @@ pub(crate) mod sync_group;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use groups::{Effects, Error, Groups, Now, Refusal, Response, Ticket};
+use groups::{Effects, Error, Groups, Now, Response, Ticket};
 use kafka_protocol::protocol::StrBytes;
 use mesh::message::CoordinateGroup;
 use metadata::controller::offsets_topic;
 use metadata::image::Image;
-use model::{PartitionId, level};
+use model::PartitionId;
 
 use crate::broker::Broker;
 use crate::kind::Kind;
@@ -61,15 +61,6 @@ pub(super) fn partition_of(image: &Image, group_id: &str) -> Option<PartitionId>
 fn find_partition(image: &Image, topic: &str, partition: i32) -> Option<PartitionId> {
     let topic = image.topic_by_name(topic)?;
     topic.partition(partition).map(|_| PartitionId { topic_id: topic.id, partition })
-}
-
-/// No share group is created until every broker can coordinate it. Clients retry after this error.
-fn check_share_level(broker: &Broker) -> Result<(), Refusal> {
-    if broker.image().level() < level::SHARE_GROUPS {
-        let why = "share groups are served once the upgrade of the cluster is complete";
-        return Err(Refusal::new(Error::CoordinatorNotAvailable, why));
-    }
-    Ok(())
 }
 
 /// Leaves out repetitions: a description may be large, and a request must not multiply it.

@@ -24,7 +24,6 @@ use mesh::message::{FetchError, ListOffsetsError, ProduceError};
 use super::{Header, RequestContext, Session};
 use crate::configs::describe_configs::TOPIC;
 use crate::configs::incremental_alter_configs;
-use crate::groups::{alter_share_group_offsets, share_group_heartbeat};
 use crate::records::fetch;
 use crate::topics::{create_topics, metadata};
 use crate::transactions::init_producer_id;
@@ -166,16 +165,6 @@ fn init_producer_id_returns_a_retriable_code_for_controller_errors() {
         rig.controller.refuses.take();
         assert!(rig.init_producer_id().0.is_ok(), "after {error}");
     }
-}
-
-#[test]
-fn no_share_group_is_created_before_its_level() {
-    let rig = Rig::new();
-    assert!(rig.broker.image().level() < model::level::SHARE_GROUPS);
-    let (member, admin) = (rig.context(ApiKey::ShareGroupHeartbeat, 1), rig.context(ApiKey::AlterShareGroupOffsets, 0));
-    let joined = rig.run(async move { share_group_heartbeat::run(&member, Default::default()).await });
-    let altered = rig.run(async move { alter_share_group_offsets::run(&admin, Default::default()).await });
-    assert_eq!([joined.error_code, altered.error_code], [ResponseError::CoordinatorNotAvailable.code(); 2]);
 }
 
 /// Java's admin client passes any other code to the application; Kafka Connect then fails a connector's task.

@@ -269,6 +269,31 @@ impl Node {
         self.state_changed.until(reached).await
     }
 
+    /// Waits until the metadata has a level at which this build serves. Call this once the node has caught up.
+    ///
+    /// # Errors
+    /// An earlier build runs the cluster at a lower level, or the node stops. The text is for the operator.
+    pub async fn until_raised(&self) -> Result<(), String> {
+        let outcome = || {
+            let machine = self.machine.borrow();
+            let level = machine.image().level();
+            if level >= model::level::OLDEST {
+                return Some(Ok(()));
+            }
+            if self.stopping.get() {
+                return Some(Err(self.failure.borrow().as_ref().map_or("stopped".to_owned(), ToString::to_string)));
+            }
+            let broker = machine.raise_blocked_by()?.0;
+            Some(Err(format!(
+                "broker {broker} runs an earlier release at the metadata level {level}, and this release needs level {}. \
+                 Run `chronik broker finish-upgrade`, which needs no downtime, and start this broker again; see \
+                 docs/reference/releases.md",
+                model::level::OLDEST
+            )))
+        };
+        self.state_changed.until(outcome).await
+    }
+
     /// Waits until this node is the controller and has a snapshot with an index greater than `above`. Returns the
     /// newest snapshot, or `None` if the node is stopping.
     pub async fn snapshot_to_keep(&self, above: u64) -> Option<SnapshotImage> {

@@ -173,10 +173,7 @@ impl Review {
                     "the default for groups, {default}, is {side} the limit for a group's own {config}, {limit}"
                 );
                 let remedy = format!("keep {name} between {lower} and {upper}");
-                match crate::once_ignored::setting(name) {
-                    Some(_) => self.doubt(given_of(name, bound), why + ", but still applies", &remedy),
-                    None => self.refuse(given_of(name, bound), why, &remedy),
-                }
+                self.refuse(given_of(name, bound), why, &remedy);
             }
         }
         for (interval, timeout) in HEARTBEATS {
@@ -301,7 +298,6 @@ mod tests {
             ("log.cleaner.min.compaction.lag.ms = 2; log.cleaner.max.compaction.lag.ms = 1", "cannot be kept"),
             ("log.dir.usage.policy = 'delete-oldest'", "set log.dir.usage.max.percent"),
             ("message.max.bytes = 200_000_000", "raise socket.request.max.bytes"),
-            ("group.share.record.lock.duration.ms = 5000", "5000, is below the limit"),
             ("max.connections = 0", "no client can connect"),
             (
                 &format!(

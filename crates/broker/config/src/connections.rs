@@ -40,20 +40,3 @@ impl ConnectionLimits {
         self.overrides.get(&ip).copied().unwrap_or(self.per_ip)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use metadata::controller::{ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb, alter_configs};
-    use metadata::image::Image;
-
-    use crate::Config;
-
-    #[test]
-    fn a_limit_that_older_brokers_would_ignore_is_refused() {
-        let (name, value) = ("max.connections.per.ip".into(), Some("9".into()));
-        let operations = vec![ConfigOperation { name, verb: ConfigVerb::Set, value }];
-        let request = ConfigAlteration { target: ConfigTarget::AllBrokers, operations };
-        let decision = alter_configs(&Image::empty("old", []), &[request], &Config::default().rules(1, u64::MAX));
-        assert!(decision.outcome[0].1.as_ref().is_err_and(|why| why.to_string().contains("until the upgrade")));
-    }
-}

@@ -17,7 +17,6 @@ pub mod deleting;
 mod file;
 pub mod group;
 mod journal;
-mod once_ignored;
 mod print;
 pub mod process;
 pub mod reference;
@@ -317,11 +316,7 @@ impl Layers {
                 self.errors.push(ConfigError::Invalid { origin: given.origin, why });
             } else if let Err(why) = self.assign(&given) {
                 let why = if given.has_misplaced_secret() { hidden_refusal(&given.name) } else { why };
-                let error = ConfigError::Invalid { origin: given.origin, why };
-                match once_ignored::setting(&given.name) {
-                    Some(setting) => self.ignore(setting, &error.to_string()),
-                    None => self.errors.push(error),
-                }
+                self.errors.push(ConfigError::Invalid { origin: given.origin, why });
             }
         }
     }
@@ -376,7 +371,6 @@ impl Layers {
 
     fn finish(mut self, mode: Option<Mode>, machine: &Machine) -> Result<Config, ConfigErrors> {
         self.merge_node_ids();
-        self.ignore_late_heartbeats();
         if ["listeners", "advertised.listeners"].iter().any(|name| self.origins.contains_key(*name)) {
             let is_replaced = |name: &str| security::REPLACED_BY_LISTENERS.contains(&name);
             self.origins.retain(|name, (_, origin)| !(is_replaced(name) && variables::is_fallback(origin)));

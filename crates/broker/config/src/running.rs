@@ -5,7 +5,6 @@
 //! *Not here*: where changes are kept (the metadata image); the settings that delete, which depend on the other
 //! brokers too (`deleting`).
 
-use metadata::controller::CONNECTION_LIMITS;
 use metadata::image::Image;
 use model::{BrokerId, ReplicationDefaults};
 
@@ -16,6 +15,9 @@ use super::deleting::Disagreement;
 use super::topic::Overrides;
 use super::topic::describe::{Source, Synonym};
 use super::value::Value;
+
+const CONNECTION_LIMITS: [&str; 3] =
+    ["max.connection.creation.rate", "max.connections.per.ip", "max.connections.per.ip.overrides"];
 
 /// The settings of [`BrokerConfig`] that clients may change. Whatever uses one must read it through [`Running`].
 const CHANGEABLE: &[&str] = &[

@@ -350,11 +350,6 @@ pub fn is_importing(overrides: &Overrides) -> bool {
     overrides.contains_key(import::SOURCE)
 }
 
-/// Whether the topic's own `cleanup.policy` asks for compaction.
-pub(crate) fn is_compacted(overrides: &Overrides) -> bool {
-    has_policy("compact", overrides) == Some(true)
-}
-
 /// Does the topic's own `cleanup.policy` include this policy? `None` if the topic does not set it.
 fn has_policy(policy: &str, overrides: &Overrides) -> Option<bool> {
     match given("cleanup.policy", overrides)? {

@@ -157,8 +157,7 @@ impl Assigner {
             for topic in topics.filter_map(|id| image.topic(*id)) {
                 let config = config::topic::effective(&topic.configs, &broker);
                 let injected = self.cx.config.injected.drop_slow_followers.is_on().then_some(Duration::from_millis(20));
-                // The level rises to this one only while all replicas are in sync, which a slow follower would never be.
-                let lag_slow = broker.lag_slow().or(injected).filter(|_| image.level() >= model::level::RESTORES);
+                let lag_slow = broker.lag_slow().or(injected);
                 self.cx.view.lag_slow.set(lag_slow);
                 for (index, _) in topic.partitions.iter() {
                     let id = PartitionId { topic_id: topic.id, partition: *index };
@@ -275,7 +274,7 @@ impl Assigner {
         let Some(config) = self.cx.view.topic_config(id.topic_id) else { return };
         let assignment = assignment(id, partition, &self.cx.image());
         let mut table = self.replicas.table_mut();
-        let may_lack_records = self.cx.expects_restores(&self.cx.image()) && partition.replicas.len() > 1;
+        let may_lack_records = self.cx.expects_restores() && partition.replicas.len() > 1;
         if self.replicas.states.has_failed(id) {
             return;
         }

@@ -19,7 +19,7 @@ use mesh::{Mesh, ReplyFuture};
 use metadata::image::{Image, ShardMap, Topic};
 use metadata::request::ControllerCall;
 use metrics::ShardMetrics;
-use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ShardId, level};
+use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId, ShardId};
 use runtime::Rt;
 
 use super::age_clock::AgeClock;
@@ -132,8 +132,8 @@ impl Context {
     }
 
     /// Whether replicas defend their records against a leader that was restored from an older copy.
-    pub(crate) fn expects_restores(&self, image: &Image) -> bool {
-        image.level() >= level::RESTORES && !self.config.injected.trust_restored_directory.is_on()
+    pub(crate) fn expects_restores(&self) -> bool {
+        !self.config.injected.trust_restored_directory.is_on()
     }
 
     /// The time for timestamps, in ms. If the other brokers contradict this broker's clock, it is theirs.

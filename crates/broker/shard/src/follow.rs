@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, PEER_FORMAT, Purpose};
-use cluster::peer::supported::{GRANTS_WINDOWS, Supported};
+use cluster::peer::supported::Supported;
 use cluster::peer::{Connection, Dialer};
 use config::broker::ReadPolicy;
 use futures_lite::future::or;
@@ -159,7 +159,6 @@ async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connecti
         purpose: Purpose::Replication {
             from_shard: followers.cx.id.0 as u32,
             to_shard: leader_shard,
-            window_bytes: Some(followers.fixed_window_bytes(&image)),
             serves_reads: followers.cx.config.broker.read_policy() != ReadPolicy::None,
         },
         supports: Supported::OURS,
@@ -172,16 +171,14 @@ async fn dial(followers: &Followers, stream: &StreamToLeader) -> Result<Connecti
 
 /// Sends and receives on one connection until it ends.
 async fn run_connection(followers: &Rc<Followers>, stream: &Rc<StreamToLeader>, connection: Connection) {
-    let Connection { reader, writer, version, .. } = connection;
+    let Connection { reader, writer, .. } = connection;
     writer.set_buffers(-1, followers.cx.config.broker.replica_socket_receive_buffer_bytes);
-    stream.on_connected(version);
-    if version >= GRANTS_WINDOWS {
-        followers.update_windows(|pool| pool.add(stream.key));
-    }
+    stream.on_connected();
+    followers.update_windows(|pool| pool.add(stream.key));
     followers.cx.view.changed.beat();
     tracing::debug!("{}: connected", stream.key);
     let sending = send::spawn(followers.clone(), stream.clone(), writer);
-    if let Err(reason) = receive::run(followers, stream, reader, version).await {
+    if let Err(reason) = receive::run(followers, stream, reader).await {
         tracing::info!("{}: {reason}", stream.key);
     }
     if stream.is_connected() {

@@ -25,7 +25,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use cluster::peer::hello::{Hello, Purpose};
-use cluster::peer::supported::{GRANTS_WINDOWS, Supported};
 use model::{BrokerEpoch, BrokerId};
 use net::peer_frame::PeerFrameReader;
 use net::stream::Accepted;
@@ -35,7 +34,6 @@ use super::context::Context;
 use super::logs::Logs;
 use super::replicas::Replicas;
 use super::streams::StreamToFollower;
-use super::streams::send_window::SendWindow;
 
 pub(super) struct Leaders {
     cx: Rc<Context>,
@@ -64,7 +62,7 @@ impl Leaders {
 
     /// Replicates to a follower's shard until its stream ends.
     pub(crate) async fn serve_follower(self: &Rc<Self>, connection: Accepted, hello: Hello) {
-        let (Some(broker_epoch), Purpose::Replication { to_shard, window_bytes, serves_reads, .. }) =
+        let (Some(broker_epoch), Purpose::Replication { to_shard, serves_reads, .. }) =
             (hello.broker_epoch, hello.purpose)
         else {
             return tracing::warn!(
@@ -88,12 +86,9 @@ impl Leaders {
                 );
             }
         };
-        let version = Supported::OURS.version_with(&hello.supports).unwrap_or(0);
         write.set_buffers(self.cx.config.broker.replica_socket_receive_buffer_bytes, -1);
-        let window = if version >= GRANTS_WINDOWS { SendWindow::granted() } else { SendWindow::fixed(window_bytes) };
         let round_trip = write.tcp_figures().round_trip;
-        let stream =
-            Rc::new(StreamToFollower::new(hello.node, broker_epoch, version, window, round_trip, serves_reads));
+        let stream = Rc::new(StreamToFollower::new(hello.node, broker_epoch, round_trip, serves_reads));
         self.streams.borrow_mut().push(stream.clone());
         self.cx.rt.spawn(send::run(self.clone(), stream.clone(), write));
         self.cx.rt.spawn(catch_up::run(self.clone(), stream.clone()));

@@ -14,7 +14,7 @@ use crate::{Attempt, Entry, Folder, Kind, List, Name, TierError};
 pub struct Layout {
     /// So many uploads become a page, and so many pages a volume.
     pub page_entries: usize,
-    /// Whether all brokers know volumes and heads.
+    /// Whether it has volumes and a head. Only tests go without, to write what level 9 has left in stores.
     pub is_current: bool,
     /// Also packs the newest entries. Then each list that was unfolded has a successor, which hides it from a
     /// [`crate::Relister`].

@@ -248,13 +248,13 @@ fn closes_open_resource(cluster: &mut Cluster, new: &BTreeSet<Acl>) -> bool {
             .is_ok_and(|configs| configs.iter().any(|it| it.name == OPEN && it.value.as_deref() == Some("true")))
 }
 
-/// Earlier releases of Chronik and of Kafka store an ACL with a subnet, but match no client with it.
+/// Before 4.4, Kafka stores an ACL with a subnet, but matches no client with it.
 pub(crate) fn knows_subnets(broker: &mut Client) -> Result<bool> {
     const KAFKA_4_4_IV1: i64 = 32;
     let request = ApiVersionsRequest::default().with_client_software_name(text("chronik"));
     let found = broker.call(&request.with_client_software_version(text(env!("CARGO_PKG_VERSION"))))?;
     Ok(found.finalized_features.iter().any(|it| match (it.name.as_str(), i64::from(it.max_version_level)) {
-        (level::FEATURE, version) => version >= level::SUBNETS.into(),
+        (level::FEATURE, version) => version >= level::OLDEST.into(),
         (name, version) => name == "metadata.version" && version >= KAFKA_4_4_IV1,
     }))
 }

@@ -39,11 +39,7 @@ const EXAMPLES: &str = include_str!("examples.txt");
 
 pub(crate) fn command() -> Command {
     let shared = shared_flags();
-    let command = Task::command().override_help(OVERVIEW).mut_subcommands(|command| match command.get_name() {
-        // The help has these under `topic`.
-        "deleted" | "undelete" | "purge" => command.hide(true),
-        _ => with_examples(command, "chronik"),
-    });
+    let command = Task::command().override_help(OVERVIEW).mut_subcommands(|it| with_examples(it, "chronik"));
     map_flags(command, &|flag| match shared.get_arguments().any(|it| it.get_id() == flag.get_id()) {
         true => flag.help_heading(program::reference::SHARED),
         false => flag,
@@ -107,26 +103,6 @@ mod tests {
         let examples = EXAMPLES.replace("client.properties", "/dev/null").replace('\'', "");
         for line in examples.split(['\n', '|', '<', '>', '#']).filter(|part| part.trim().starts_with("chronik ")) {
             command().try_get_matches_from(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"));
-        }
-    }
-
-    #[test]
-    fn released_spellings_lead_to_todays_commands() {
-        for (line, today) in [
-            ("c -b a:1 brokers", "broker list"),
-            ("c brokers dirs", "broker dirs"),
-            ("c remove-node 4 --yes", "broker remove"),
-            ("c log-level debug", "broker log-level"),
-            ("c partitions --all", "partition list"),
-            ("c balance --json on", "balance mode"),
-            ("c balance plan", "balance plan"),
-            ("c switch-site switch", "site switch"),
-            ("c fail-over --from a --to b --confirm", "site fail-over"),
-        ] {
-            let words = with_flags_last(line.split(' ').map(OsString::from).collect());
-            let matches = command().try_get_matches_from(operator::spelling::current(words, command)).unwrap();
-            let (noun, rest) = matches.subcommand().unwrap();
-            assert_eq!(format!("{noun} {}", rest.subcommand_name().unwrap()), today);
         }
     }
 

@@ -60,34 +60,34 @@ enum Task {
     #[command(subcommand)]
     Profile(profile::Task),
     /// Creates, shows, changes and deletes topics
-    #[command(subcommand, alias = "topics")]
+    #[command(subcommand)]
     Topic(topic::Task),
     /// Sends each line of standard input as a record, with acks=-1 and without duplicates
     Produce(produce::Args),
     /// Prints records, and waits for more until Ctrl-C
     Consume(consume::Args),
     /// Shows consumer groups and share groups with their lag, and changes their offsets
-    #[command(subcommand, alias = "groups")]
+    #[command(subcommand)]
     Group(group::Task),
     /// Shows and aborts transactions
-    #[command(subcommand, alias = "transactions")]
+    #[command(subcommand)]
     Transaction(transaction::Task),
     /// Manages the users who log in with SCRAM
-    #[command(subcommand, alias = "users")]
+    #[command(subcommand)]
     User(user::Task),
     /// Says what users may do
-    #[command(subcommand, alias = "acls")]
+    #[command(subcommand)]
     Acl(acl::Task),
     /// Limits the rates of users and clients
-    #[command(subcommand, alias = "quotas")]
+    #[command(subcommand)]
     Quota(quota::Task),
     /// Shows the busiest clients, topics and shards (exit code 3 if a broker's figures are missing)
     Top(top::Args),
     /// Shows the brokers' settings, and changes them while the brokers run
-    #[command(subcommand, alias = "configs")]
+    #[command(subcommand)]
     Config(config::Task),
     /// Copies a running Kafka cluster with the same offsets, and takes its place
-    #[command(subcommand, alias = "takeover")]
+    #[command(subcommand)]
     TakeOver(take_over::Task),
     /// Shows brokers, waits for them, removes them, and chooses the voters
     #[command(subcommand)]
@@ -137,7 +137,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Outcome {
-    let words = operator::spelling::current(help::with_flags_last(std::env::args_os().collect()), help::command);
+    let words = help::with_flags_last(std::env::args_os().collect());
     program::refuse_secrets_among(&words, help::command);
     if words.len() < 2 {
         return terminal::say(help::OVERVIEW);

@@ -203,13 +203,6 @@ fn check_target(broker: &mut Client) -> Result<()> {
     if !found.supported_features.iter().any(|it| it.name.as_str() == level::FEATURE) {
         return Err(format!("the broker at {address} is not Chronik: -b must name Chronik, and --from Kafka").into());
     }
-    let finalized = found.finalized_features.iter().find(|it| it.name.as_str() == level::FEATURE);
-    if finalized.is_none_or(|it| i64::from(it.max_version_level) < level::IMPORTS.into()) {
-        return Err(format!(
-            "the cluster at {address} cannot import yet: upgrade all its brokers, and see `chronik broker finish-upgrade`"
-        )
-        .into());
-    }
     Ok(())
 }
 

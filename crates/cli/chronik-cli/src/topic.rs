@@ -24,9 +24,6 @@ pub(crate) enum Task {
     Trim(destroy::Trim),
     /// Deletes topics
     Delete(destroy::Delete),
-    /// Lists the deleted topics that can still be brought back
-    #[command(hide = true)]
-    Deleted(deleted::ListArgs),
     /// Brings a deleted topic back, with its records and configs
     Undelete(deleted::UndeleteArgs),
     /// Makes the deletion of a topic final, and frees its space
@@ -49,7 +46,6 @@ impl Task {
             Task::Alter(args) => args.run(),
             Task::Trim(args) => args.run(),
             Task::Delete(args) => args.run(),
-            Task::Deleted(args) => deleted::list(&args),
             Task::Undelete(args) => deleted::undelete(&args),
             Task::Purge(args) => deleted::purge(&args),
             Task::Restore(args) => args.run(),

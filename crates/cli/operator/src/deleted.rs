@@ -1,4 +1,4 @@
-//! `chronik deleted`, `undelete` and `purge`: the topics whose deletion can still be undone.
+//! `chronik topic list --deleted`, `topic undelete` and `topic purge`: the topics whose deletion can still be undone.
 //!
 //! *Invariants*: a name that several deleted topics have had is never guessed at: the operator gives the id.
 

@@ -1,4 +1,4 @@
-//! The operator's commands, which `chronik` and `chronik-server` both have, and what all commands are built from.
+//! The operator's commands, and what all commands are built from.
 //!
 //! *Invariants*: what changes the cluster goes through Kafka's admin APIs, never through the admin listener.
 //!
@@ -16,17 +16,17 @@ mod outcome;
 mod partition;
 mod progress;
 mod site;
-pub mod spelling;
 mod survey;
 pub mod table;
 
 pub use common::{Common, address};
 pub use consent::Consent;
 pub use kafka_client::Failure;
-pub use outcome::{Outcome, TROUBLE_EXIT_CODE, Verdict, exit_code, note, print};
+pub use outcome::{Outcome, exit_code};
+pub use program::output::{TROUBLE_EXIT_CODE, Verdict, note, print};
 pub use survey::asynchronous_replicas;
 
-// Each program adds `broker::Task` itself, because `chronik` has one more verb for it.
+// `chronik` adds `broker::Task` itself, because it has one more verb for it.
 #[derive(Debug, clap::Subcommand)]
 pub enum Task {
     /// Says whether a cluster is healthy, and if not, why (exit code 3)
@@ -40,12 +40,6 @@ pub enum Task {
     /// Moves the leaders to another data centre
     #[command(subcommand)]
     Site(site::Task),
-    /// Lists the deleted topics that can still be brought back
-    Deleted(deleted::ListArgs),
-    /// Brings a deleted topic back, with its records and configs
-    Undelete(deleted::UndeleteArgs),
-    /// Makes the deletion of a topic final, and frees its space
-    Purge(deleted::PurgeArgs),
     /// Prints a settings file for Kafka's server.properties (exit code 3 if you must complete it)
     Convert(convert::Args),
     /// Writes keys, a first user and settings for a secure broker or cluster
@@ -59,9 +53,6 @@ impl Task {
             Task::Partition(task) => task.run(),
             Task::Balance(task) => task.run(),
             Task::Site(task) => task.run(),
-            Task::Deleted(args) => deleted::list(&args),
-            Task::Undelete(args) => deleted::undelete(&args),
-            Task::Purge(args) => deleted::purge(&args),
             Task::Convert(args) => convert::run(&args),
             Task::InitSecure(args) => init_secure::run(&args),
         }

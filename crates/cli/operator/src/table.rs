@@ -4,6 +4,8 @@
 
 use std::fmt;
 
+pub use program::output::{printable, printable_json};
+
 /// Writes a head and rows in aligned columns.
 pub fn table<const N: usize>(
     f: &mut impl fmt::Write,
@@ -20,31 +22,6 @@ pub fn table<const N: usize>(
         writeln!(f, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
     }
     Ok(())
-}
-
-/// Escapes control characters.
-pub fn printable(text: &str) -> String {
-    text.chars().map(|it| if affects_terminal(it) { it.escape_default().to_string() } else { it.to_string() }).collect()
-}
-
-/// Formats `value` as indented JSON. Control characters that JSON allows in a string are escaped too, so that they
-/// cannot affect the terminal.
-pub fn printable_json(value: &impl serde::Serialize) -> String {
-    let mut text = String::new();
-    for character in serde_json::to_string_pretty(value).expect("plain data can be written").chars() {
-        if character != '\n' && affects_terminal(character) {
-            text += &format!("\\u{:04x}", u32::from(character));
-        } else {
-            text.push(character);
-        }
-    }
-    text
-}
-
-/// Whether a terminal may act on the character instead of showing it. Besides control characters, these are Unicode's
-/// line separators and its controls of direction, which can reverse the digits after a name.
-fn affects_terminal(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 pub fn or_dash(value: Option<impl ToString>) -> String {

@@ -41,6 +41,7 @@ mod offline;
 mod offsets_topic;
 mod partitions;
 mod placement;
+mod raise;
 mod reassign;
 mod refusals;
 mod restore;
@@ -66,7 +67,7 @@ pub use brokers::{
 };
 pub use brokers::{HeartbeatReply, IncarnationError, heartbeat};
 pub use configs::alter_configs;
-pub use configs::{AlterConfigsError, CONNECTION_LIMITS, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
+pub use configs::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
 pub use defaults::{CLUSTER_WIDE, ElectionConfigs, declare_defaults, declare_settings};
 pub use deletion::{DeleteTopicError, DeletedTopic, TopicRef};
 pub use deletion::{delete_topics, hide_topics, make_room, purge_topics, undelete_topic, without_hidden_replicas};
@@ -85,9 +86,10 @@ pub use names::{
     CLUSTER_METADATA, CONSUMER_OFFSETS, TRANSACTION_STATE, has_coordinators, is_internal_topic, topic_name_fault,
 };
 pub use offline::{FailedLog, hand_over_damaged, report_failed_logs, report_repaired_logs};
-pub use offsets_topic::{OffsetsTopic, compact_offsets_topic, create_offsets_topic, keeps_offsets, offsets_topic};
+pub use offsets_topic::{OffsetsTopic, create_offsets_topic, keeps_offsets, offsets_topic};
 pub use partitions::create_partitions;
 pub use partitions::{CreatePartitionsError, PartitionIncrease};
+pub use raise::raise_old_metadata;
 pub use reassign::{ReassignError, Reassignment, advance_reassignments, reassign_partitions};
 pub use refusals::Refusals;
 pub use restore::Restored;
@@ -119,8 +121,6 @@ pub struct Rules {
     pub min_insync_replicas_default: usize,
     /// The defaults that clients have set for all brokers; see [`Rules::under`].
     pub changed: ElectionConfigs,
-    /// Whether an unclean election waits for the replicas to report their logs; see [`Rules::under`].
-    pub asks_replicas: bool,
     /// A broker that sends nothing for this long is fenced.
     pub session: Duration,
     /// How often leadership is moved back to preferred leaders; `None`: never.
@@ -129,8 +129,8 @@ pub struct Rules {
     /// The memory of the broker that has the least, as far as the controller knows.
     pub memory_bytes: u64,
     pub check_topic_config: ConfigCheck,
-    /// Checks all configs of a topic together, for a given metadata level.
-    pub check_topic_configs: fn(&Configs, u32) -> Result<(), String>,
+    /// Checks all configs of a topic together.
+    pub check_topic_configs: fn(&Configs) -> Result<(), String>,
     pub check_broker_config: ConfigCheck,
     pub group_bounds: group_configs::GroupBounds,
     /// The default of a config whose type is a list; `None` for other types.

@@ -32,6 +32,7 @@ mod hidden;
 mod history;
 mod members;
 mod names;
+mod old_levels;
 mod ordered_map;
 mod quotas;
 mod recover;
@@ -88,7 +89,7 @@ pub struct Partition {
     pub unclean_epoch: LeaderEpoch,
     /// Incremented by every change of this record.
     pub partition_epoch: PartitionEpoch,
-    /// The number of brokers that took turns to lead when the partition was created; 0 below [`level::STRIDES`]. It
+    /// The number of brokers that took turns to lead when the partition was created; 0 below level 6. It
     /// never changes, because brokers derive the partition's shard from it.
     pub stride: u32,
     /// The replicas before the reassignment that is in progress, in their order; empty if there is none.
@@ -189,7 +190,7 @@ pub struct Broker {
     /// Number of its shards, at least 1: followers use it to connect to the shard that owns a partition.
     pub shards: u32,
     /// The [`Partition::stride`] that this broker assumes for partitions without one: the number of voters when it
-    /// registered. It is 0 below [`level::STRIDES`], where followers may run a build without strides.
+    /// registered. It is 0 below level 6.
     pub default_stride: u32,
     /// A fenced broker leads no partition, is in sync only in partitions without a leader, and gets new replicas only
     /// if there are too few other brokers.
@@ -411,7 +412,7 @@ impl Image {
     /// The level of the metadata, which limits what changes and snapshots may contain: see [`level`].
     pub fn level(&self) -> u32 {
         let named = self.features.get(level::FEATURE).and_then(|level| u32::try_from(*level).ok());
-        named.unwrap_or(level::FIRST)
+        named.unwrap_or(old_levels::UNNAMED)
     }
 }
 

@@ -60,11 +60,11 @@ impl Request {
     }
 }
 
-/// Declares a struct for each request, its reply, and the protocol version that introduced it.
+/// Declares a struct for each request, its reply, and the protocol version that introduced it, if that is not the oldest.
 macro_rules! requests {
-    ($($(#[$doc:meta])* since $version:literal: $name:ident {
+    ($($(#[$doc:meta])* $name:ident {
         $($(#[$attribute:meta])* $field:ident: $type:ty),* $(,)?
-    } -> $reply:ty;)*) => {
+    } -> $reply:ty $(, since $version:literal)?;)*) => {
         /// A request to the controller.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         pub enum Request {
@@ -81,7 +81,7 @@ macro_rules! requests {
             /// The first protocol version that has this request.
             pub fn since_version(&self) -> u32 {
                 match self {
-                    $(Request::$name(_) => $version,)*
+                    $(Request::$name(_) => wire::OLDEST_VERSION $(.max($version))?,)*
                 }
             }
         }
@@ -112,20 +112,20 @@ macro_rules! requests {
 // A row's position is its number on the wire: append new rows. `broker` and `epoch` name the sender. A list in a reply
 // has one result for each item of the request. With `validate_only` nothing changes: the reply says what would happen.
 requests! {
-    since 1: CreateTopics { topics: Vec<NewTopic>, validate_only: bool }
+    CreateTopics { topics: Vec<NewTopic>, validate_only: bool }
         -> Vec<(String, Result<CreatedTopic, CreateTopicError>)>;
-    since 1: DeleteTopics { topics: Vec<TopicRef> } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
-    since 1: CreatePartitions { topics: Vec<PartitionIncrease>, validate_only: bool }
+    DeleteTopics { topics: Vec<TopicRef> } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+    CreatePartitions { topics: Vec<PartitionIncrease>, validate_only: bool }
         -> Vec<(String, Result<(), CreatePartitionsError>)>;
-    since 1: AlterConfigs { resources: Vec<ConfigAlteration>, validate_only: bool }
+    AlterConfigs { resources: Vec<ConfigAlteration>, validate_only: bool }
         -> Vec<(ConfigTarget, Result<(), AlterConfigsError>)>;
     /// Registers a broker that has started.
-    since 1: RegisterBroker { registration: BrokerRegistration } -> Result<BrokerEpoch, RegisterBrokerError>;
-    since 1: AllocateProducerIds { broker: BrokerId, epoch: BrokerEpoch }
+    RegisterBroker { registration: BrokerRegistration } -> Result<BrokerEpoch, RegisterBrokerError>;
+    AllocateProducerIds { broker: BrokerId, epoch: BrokerEpoch }
         -> Result<ProducerIdBlock, AllocateProducerIdsError>;
     /// Binds a voter to its data directory when it first connects. From then on its raft messages are accepted.
-    since 1: BindVoter { node: BrokerId, directory_id: Uuid } -> Result<(), BindVoterError>;
-    since 1: Heartbeat {
+    BindVoter { node: BrokerId, directory_id: Uuid } -> Result<(), BindVoterError>;
+    Heartbeat {
         broker: BrokerId,
         epoch: BrokerEpoch,
         /// Whether the broker wants to stop and is waiting for its leaderships to be moved away.
@@ -133,95 +133,92 @@ requests! {
         /// The version of the image that all shards of the broker have applied.
         applied: u64,
         /// The brokers to which this broker's replication has stalled.
-        #[serde(with = "Since::<13>")]
         stalled_followers: Vec<BrokerId>,
         /// Whether the broker is about to stop, and asks for its leaderships to be moved away in rounds.
-        #[serde(with = "Since::<13>")]
         sheds_leaders: bool,
         /// The pace of the broker's slowest disk.
         #[serde(with = "Since::<14>")]
         disk: crate::controller::DiskPace,
     } -> Result<HeartbeatReply, IncarnationError>;
     /// A leader proposes in-sync replicas. The answers are in the order of the proposals.
-    since 1: AlterIsr { broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal> }
+    AlterIsr { broker: BrokerId, epoch: BrokerEpoch, proposals: Vec<IsrProposal> }
         -> Result<Vec<IsrAnswer>, IncarnationError>;
     /// Elects leaders at an operator's request; for all partitions if `partitions` is `None`.
-    since 1: ElectLeaders {
+    ElectLeaders {
         partitions: Option<Vec<PartitionName>>,
         election: Election,
         /// For an unclean election. Callers leave it empty: their broker asks the replicas.
-        #[serde(with = "Since::<7>")]
         reports: Vec<crate::controller::ReplicaReport>,
     } -> ElectLeadersOutcome;
-    since 1: DescribeQuorum {} -> Quorum;
-    since 1: ReportFailedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
+    DescribeQuorum {} -> Quorum;
+    ReportFailedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
     /// Moves the leaderships of a broker whose disk is failing to in-sync replicas whose disks are sound.
-    since 2: HandOver { broker: BrokerId, epoch: BrokerEpoch } -> Accepted;
+    HandOver { broker: BrokerId, epoch: BrokerEpoch } -> Accepted;
     /// A leader reports followers that lack records which they had acknowledged.
-    since 3: ReportLostReplicas { broker: BrokerId, epoch: BrokerEpoch, replicas: Vec<LostReplica> } -> Accepted;
+    ReportLostReplicas { broker: BrokerId, epoch: BrokerEpoch, replicas: Vec<LostReplica> } -> Accepted;
     /// Creates the topic of committed offsets, unless it exists.
-    since 3: CreateOffsetsTopic { topic: OffsetsTopic } -> Result<(), CreateTopicError>;
+    CreateOffsetsTopic { topic: OffsetsTopic } -> Result<(), CreateTopicError>;
     /// A leader asks to be replaced by replicas that have more records.
-    since 4: StepDown { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::StepDown> } -> Accepted;
+    StepDown { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::StepDown> } -> Accepted;
     /// Records the replication defaults that a broker was started with.
-    since 4: DeclareDefaults { broker: BrokerId, epoch: BrokerEpoch, defaults: ReplicationDefaults } -> Accepted;
+    DeclareDefaults { broker: BrokerId, epoch: BrokerEpoch, defaults: ReplicationDefaults } -> Accepted;
     /// Begins, replaces or cancels reassignments.
-    since 4: ReassignPartitions { partitions: Vec<Reassignment>, may_change_count: bool }
+    ReassignPartitions { partitions: Vec<Reassignment>, may_change_count: bool }
         -> Vec<Result<(), ReassignError>>;
     /// Makes a broker without a metadata log a member of the metadata group. The reply is its raft id.
-    since 4: Join { applicant: Applicant, claim: Claim } -> Result<u64, MembersError>;
+    Join { applicant: Applicant, claim: Claim } -> Result<u64, MembersError>;
     /// Gives a member a vote, or takes it away.
-    since 4: SetVote { node: BrokerId, directory_id: Uuid, votes: bool } -> Result<(), MembersError>;
+    SetVote { node: BrokerId, directory_id: Uuid, votes: bool } -> Result<(), MembersError>;
     /// Takes a broker without replicas out of the cluster.
-    since 4: UnregisterBroker { broker: BrokerId } -> Result<(), MembersError>;
+    UnregisterBroker { broker: BrokerId } -> Result<(), MembersError>;
     /// Raises the metadata level, although a broker holds the upgrade or is down.
-    since 4: RaiseLevel { level: u32, validate_only: bool } -> Result<(), String>;
+    RaiseLevel { level: u32, validate_only: bool } -> Result<(), String>;
     /// A broker that starts lacks the data directories of these replicas.
-    since 4: ReportMissingLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<MissingLog> } -> Accepted;
+    ReportMissingLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<MissingLog> } -> Accepted;
     /// As [`HandOver`], for the replicas of one data directory.
-    since 4: HandOverReplicas { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::PartitionId> } -> Accepted;
+    HandOverReplicas { broker: BrokerId, epoch: BrokerEpoch, partitions: Vec<model::PartitionId> } -> Accepted;
     /// A broker wants to give up its copy of a partition, to copy it again into another data directory.
-    since 4: ReleaseReplica { broker: BrokerId, epoch: BrokerEpoch, partition: model::PartitionId } -> Accepted;
-    /// Asks any broker, not the controller, for the offsets that consumers can read in partitions that it leads.
-    since 4: ListReadable { partitions: Vec<model::PartitionId> } -> Vec<Option<std::ops::Range<i64>>>;
+    ReleaseReplica { broker: BrokerId, epoch: BrokerEpoch, partition: model::PartitionId } -> Accepted;
+    /// Keeps the numbers of the rows after it.
+    Retired {} -> ();
     /// Tells the balancer a broker's load. Nothing is written to the metadata.
-    since 4: ReportLoad { broker: BrokerId, load: LoadReport } -> ();
-    since 4: DescribeBalance {} -> BalanceReport;
+    ReportLoad { broker: BrokerId, load: LoadReport } -> ();
+    DescribeBalance {} -> BalanceReport;
     /// Moves the leaderships of these damaged logs to other in-sync replicas, where there are any.
-    since 4: HandOverDamaged { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
+    HandOverDamaged { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
     /// Logs that were reported as failed work again.
-    since 4: ReportRepairedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
+    ReportRepairedLogs { broker: BrokerId, epoch: BrokerEpoch, logs: Vec<FailedLog> } -> Accepted;
     /// Asks any broker for its part of the status page. Both texts are JSON, so that builds may differ in their fields.
-    since 5: DescribeBroker { question: String } -> Option<String>;
-    since 5: CreateAcls { acls: Vec<Acl> } -> Vec<Result<(), AccessError>>;
-    since 5: DeleteAcls { filters: Vec<AclFilter> } -> Vec<Result<Vec<Acl>, AccessError>>;
-    since 5: AlterCredentials { alterations: Vec<CredentialAlteration> } -> Vec<Result<(), AccessError>>;
-    since 5: AlterQuotas { alterations: Vec<QuotaAlteration>, validate_only: bool } -> Vec<Result<(), AccessError>>;
+    DescribeBroker { question: String } -> Option<String>;
+    CreateAcls { acls: Vec<Acl> } -> Vec<Result<(), AccessError>>;
+    DeleteAcls { filters: Vec<AclFilter> } -> Vec<Result<Vec<Acl>, AccessError>>;
+    AlterCredentials { alterations: Vec<CredentialAlteration> } -> Vec<Result<(), AccessError>>;
+    AlterQuotas { alterations: Vec<QuotaAlteration>, validate_only: bool } -> Vec<Result<(), AccessError>>;
     /// Creates the topic of transactions, unless it exists.
-    since 6: CreateTransactionsTopic { topic: TransactionsTopic } -> Result<(), CreateTopicError>;
+    CreateTransactionsTopic { topic: TransactionsTopic } -> Result<(), CreateTopicError>;
     /// Records the settings that delete, as a broker was started with them.
-    since 7: DeclareSettings { broker: BrokerId, epoch: BrokerEpoch, settings: Vec<(String, String)> } -> Accepted;
+    DeclareSettings { broker: BrokerId, epoch: BrokerEpoch, settings: Vec<(String, String)> } -> Accepted;
     /// As [`DeleteTopics`], but the topics can be undeleted. `at_ms` is the time by the asking broker's clock.
-    since 7: HideTopics { topics: Vec<TopicRef>, at_ms: i64 } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
-    since 7: UndeleteTopic { id: model::TopicId, name: String, validate_only: bool } -> Result<(), CreateTopicError>;
+    HideTopics { topics: Vec<TopicRef>, at_ms: i64 } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+    UndeleteTopic { id: model::TopicId, name: String, validate_only: bool } -> Result<(), CreateTopicError>;
     /// Removes hidden topics for good.
-    since 7: PurgeTopics { ids: Vec<model::TopicId> } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
+    PurgeTopics { ids: Vec<model::TopicId> } -> Vec<(TopicRef, Result<DeletedTopic, DeleteTopicError>)>;
     /// Asks any broker what its replicas hold of partitions that have no leader in these leader epochs.
-    since 7: DescribeReplicas { partitions: Vec<(model::PartitionId, model::LeaderEpoch)> }
+    DescribeReplicas { partitions: Vec<(model::PartitionId, model::LeaderEpoch)> }
         -> Vec<crate::controller::ReplicaLog>;
     /// Creates a topic around a log that a broker has set aside.
-    since 7: AdoptLog { log: AdoptedLog } -> Result<(), CreateTopicError>;
+    AdoptLog { log: AdoptedLog } -> Result<(), CreateTopicError>;
     /// A leader proposes tiers. The reply says of each whether it is committed.
-    since 8: CommitTiers { broker: BrokerId, epoch: BrokerEpoch, commits: Vec<TierCommit> }
+    CommitTiers { broker: BrokerId, epoch: BrokerEpoch, commits: Vec<TierCommit> }
         -> Result<Vec<bool>, IncarnationError>;
     /// The objects of a purged topic have been removed from the store.
-    since 8: ForgetTier { topic_id: model::TopicId } -> ();
+    ForgetTier { topic_id: model::TopicId } -> ();
     /// Replaces what the metadata knows of its store, if that is still `previous`.
-    since 9: SetStore { previous: Option<crate::image::KnownStore>, store: crate::image::KnownStore } -> ();
+    SetStore { previous: Option<crate::image::KnownStore>, store: crate::image::KnownStore } -> ();
     /// Asks any broker for the space that its replicas of these partitions take. It leaves out those that are not open.
-    since 14: DescribeSizes { partitions: Vec<model::PartitionId> } -> Vec<(model::PartitionId, u64)>;
+    DescribeSizes { partitions: Vec<model::PartitionId> } -> Vec<(model::PartitionId, u64)>, since 14;
     /// Asks any broker for the time by its own clock, in ms.
-    since 14: TellTime {} -> Option<i64>;
+    TellTime {} -> Option<i64>, since 14;
 }
 
 /// Whether a broker's request was accepted; the metadata shows what has changed.
@@ -234,7 +231,6 @@ pub struct Quorum {
     pub term: u64,
     pub committed_index: u64,
     pub voters: Vec<QuorumVoter>,
-    #[serde(with = "Since::<4>")]
     pub learners: Vec<QuorumVoter>,
 }
 

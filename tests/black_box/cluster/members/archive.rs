@@ -30,13 +30,12 @@ fn a_rehearsed_recovery_that_shares_the_archive_leaves_the_cluster_alone() {
     let folder = temporary_folder("archive-");
     let options = Options::default().arguments(&["--metadata-archive", &format!("file://{}", folder.path().display())]);
     let mut cluster = Cluster::new(3, &options).started();
-    let id = cluster.metadata(1).cluster_id.expect("it has one").to_string();
     assert_eq!(cluster.create_topic(1, "kept"), 0);
     // No other broker runs, as on a spare machine.
     cluster.kill(&NODES);
     let original = Backup::of(&cluster, 1);
     let data_dir = format!("--data-dir={}", cluster[1].data_dir().display());
-    let command = ["recover-metadata", "--node-id=1", &data_dir, "--lost=2,3", "--cluster-id", &id];
+    let command = ["recover-metadata", "--node-id=1", &data_dir, "--lost=2,3", "--yes"];
     let (status, output) = Broker::run_to_end(&command, LIMIT);
     assert!(status.success(), "{output}");
     cluster[1].launch_only();

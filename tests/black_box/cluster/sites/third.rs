@@ -9,7 +9,7 @@ use crate::support::eventually;
 use crate::support::manual::Manual;
 use crate::support::wire::{BROKER, SET, Wire};
 
-const FAIL_OVER: &str = "chronik-server fail-over --from east --to west --confirm -b $BROKERS";
+const FAIL_OVER: &str = "chronik site fail-over --from east --to west --yes -b $BROKERS";
 
 /// Broker 1 is east, 2 and 4 are west, and 3 only votes.
 fn start() -> Cluster {
@@ -93,7 +93,7 @@ fn an_election_takes_the_longest_log_and_a_repeated_failover_lowers_offsets() {
     cluster[3].connect().ask(&unclean.with_timeout_ms(25_000), 2);
     assert_eq!(cluster.leader(3, "t", 0), Some(current));
     (0..2).for_each(|_| cluster.produce(3, "t", 0, -1, b"new"));
-    let report = Manual::open(&cluster[3].bootstrap()).json("fail-over --from east --to west --confirm");
+    let report = Manual::open(&cluster[3].bootstrap()).json("site fail-over --from east --to west --yes");
     let of = |group| serde_json::json!([{"group": group, "topic": "t", "partition": 0, "from": 5, "to": 4}]);
     assert_eq!((&report["lowered"], &report["doubtful"]), (&of("g"), &of("without")));
     let coordinator = cluster.leader(3, OFFSETS, 0).expect("west has taken over");
@@ -141,7 +141,7 @@ fn a_switch_names_what_stays_behind() {
     let mut cluster = start();
     cluster[1].connect().create_topic_on("local", &[1], &[("replica.placement", "east:1")]);
     let page = Manual::open(&cluster.bootstrap());
-    assert!(page.shell("chronik-server switch-site north -b $BROKERS").stderr.contains("nothing can move there"));
+    assert!(page.shell("chronik site switch north -b $BROKERS").stderr.contains("nothing can move there"));
     assert!(page.run("Switch as planned").contains("local is not led in west"));
     cluster.kill(&[1]);
     eventually(LIMIT, "it ends without the partition that has no leader", || {

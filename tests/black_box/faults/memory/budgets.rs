@@ -100,7 +100,7 @@ fn the_broker_with_the_least_memory_limits_the_partitions_of_a_cluster() {
         cluster.launch(nodes);
     }
     let mut wire = cluster[1].connect();
-    eventually(LIMIT, "every broker is known", || (cluster[1].scrape()["chronik_metadata_level"] >= 6.0).then_some(()));
+    eventually(LIMIT, "every broker is known", || (cluster[1].scrape()["chronik_brokers_live"] >= 3.0).then_some(()));
     let (code, message) = create(&mut wire, "large", REPLICAS_MAX + 1);
     assert_eq!(code, PolicyViolation.code(), "{message}");
     assert!(message.contains("256 MiB of the smallest broker"), "{message}");

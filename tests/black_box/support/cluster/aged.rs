@@ -27,7 +27,7 @@ impl Cluster {
     /// Runs `chronik broker remove` for a broker that may be down, and forgets it.
     pub(crate) fn remove_node(&mut self, node: i32) {
         let page = Manual::open(&self.bootstrap());
-        let output = page.shell(&format!("chronik-server remove-node {node} -b $BROKERS"));
+        let output = page.shell(&format!("chronik broker remove {node} --yes -b $BROKERS"));
         assert!(output.status.success(), "{}", output.stderr);
         self.remove(node);
     }
@@ -49,7 +49,7 @@ impl Cluster {
     pub(crate) fn await_healthy(&self) -> Vec<String> {
         let page = Manual::open(&self.bootstrap());
         let health = eventually(2 * LIMIT, "the cluster is healthy", || {
-            let output = page.shell("chronik-server health -b $BROKERS --json");
+            let output = page.shell("chronik health -b $BROKERS --json");
             serde_json::from_str::<serde_json::Value>(&output.stdout).ok().filter(|_| output.status.success())
         });
         let troubles = health["troubles"].as_array().expect("a list");

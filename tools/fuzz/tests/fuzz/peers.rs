@@ -25,8 +25,7 @@ fn fuzz_a_hello_and_its_answer_are_read_or_refused() {
         supports: Supported::OURS,
         introduction: None,
     };
-    let replication =
-        Purpose::Replication { from_shard: 1, to_shard: 2, window_bytes: Some(1 << 20), serves_reads: true };
+    let replication = Purpose::Replication { from_shard: 1, to_shard: 2, serves_reads: true };
     let welcome = Welcome {
         format: PEER_FORMAT,
         cluster_id: Some("cluster".into()),
@@ -114,7 +113,7 @@ fn fuzz_a_replication_frame_is_read_or_refused() {
     leader.data(id, &head, &[7; 2_100]);
     leader.closed(id, 1);
     crate::run(&[follower.body().to_vec(), leader.body().to_vec()], |input| {
-        cluster::peer::replica::checksum(&Bytes::copy_from_slice(input), u32::MAX);
+        cluster::peer::replica::checksum(&Bytes::copy_from_slice(input));
         // The iterator must stop after the first invalid entry.
         let entries: Vec<_> = Entries::of(Bytes::copy_from_slice(input)).take(input.len() + 2).collect();
         let refused = entries.iter().position(|entry| entry.is_err());

@@ -2,7 +2,7 @@
 //!
 //! *Invariants*: that happens only at a moment when it need not lose anything. For every partition, another broker is
 //! in sync, and the other voters are a majority. Before a restore, all other brokers have every metadata entry that this
-//! one has, and the metadata level lets replicas defend their records. A copy passes for the original only while all its
+//! one has. A copy passes for the original only while all its
 //! partners are in sync: with one that lags, it could commit other records while the intact ones are down.
 //! The exception is a reckless restore, which is hidden whatever the state of the cluster (`audit::fork`).
 
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use metadata::image::{Image, Partition};
-use model::{BrokerId, level};
+use model::BrokerId;
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 
@@ -147,15 +147,13 @@ fn images_if_safe(world: &World, brokers: &[MachineId], victim: usize, loss: Los
     let id = BrokerId(victim as i32 + 1);
     let images = metadata.replay().ok()?;
     let is_held = partitions(&images).all(|partition| partition.isr.iter().any(|member| *member != id));
-    let is_replaceable =
-        |image: &Image| image.level() >= level::MEMBERS && (image.voters().len() >= 3 || !image.seats().contains(&id));
+    let is_replaceable = |image: &Image| image.voters().len() >= 3 || !image.seats().contains(&id);
     let is_safe = match loss {
         Loss::FirstDisk => {
             // After a restart, a new voter counts only if a remaining disk says that its entry is committed.
             let newest = others_at_start.iter().max_by_key(|image| image.version());
             is_held && images.iter().chain(newest).all(is_replaceable)
         }
-        Loss::SinceCopy if images.iter().any(|image| image.level() < level::RESTORES) => false,
         Loss::SinceCopy | Loss::SecondDisk => is_held && last_entries.iter().all(|last| *last == last_entries[victim]),
     };
     is_safe.then_some(images)

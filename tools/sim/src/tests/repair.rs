@@ -28,7 +28,7 @@ fn a_missing_oldest_segment_is_copied_back_before_the_last_broker_has_started() 
     cluster.until("the segment is back", |it| it.disk(2).file_bytes(oldest).is_some());
     cluster.until_equal(0);
     assert_eq!(cluster.offsets(2, 0), Some([0, 4, 4]));
-    assert!(cluster.image().level() < level::REPAIR);
+    assert_eq!(cluster.image().level(), level::NEWEST, "a majority is enough to create a cluster");
 }
 
 #[test]

@@ -20,7 +20,6 @@ fn fill(cluster: &mut Cluster, partition: i32) {
 
 fn filled(brokers: usize, dirs: &'static str, partitions: i32, replicas: &[i32], configs: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::ready_with(1, &vec![1; brokers], |it| it.settings.push(("log.dirs", dirs)));
-    cluster.until("the level is raised", |it| it.image().level() == model::level::NEWEST);
     cluster.create_topic(partitions, replicas, configs);
     (0..partitions).for_each(|partition| fill(&mut cluster, partition));
     cluster

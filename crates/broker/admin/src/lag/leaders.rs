@@ -1,6 +1,6 @@
 //! Asks the leaders of partitions for the facts about their logs, and answers such questions.
 //!
-//! They travel as questions for a report. An earlier build does not know them, but its report has the offsets.
+//! They travel as questions for a report.
 //! *Invariants*: a silent leader delays a round by one timeout, and its partitions are missing from the result.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,32 +48,13 @@ pub(super) async fn ends(shared: &Shared, image: &Image, all: BTreeSet<Partition
     let asked = by_leader(image, all, |id| *id).into_iter().map(|(leader, led)| async move {
         let mut found = Vec::new();
         for some in led.chunks(PARTITIONS_PER_QUESTION) {
-            let Some(ends) = ends_on(shared, image, leader, some).await else { break };
-            found.extend(ends);
+            let question = Question { logs: Some(Asked::Ends(some.to_vec())), ..Question::default() };
+            let Some(told) = ask(shared, leader, &question).await.and_then(|report| report.logs) else { break };
+            found.extend(answered(some, told.ends));
         }
         found
     });
     join_all(asked).await.into_iter().flatten().collect()
-}
-
-async fn ends_on(
-    shared: &Shared,
-    image: &Image,
-    leader: BrokerId,
-    ids: &[PartitionId],
-) -> Option<Vec<(PartitionId, Ends)>> {
-    let question = Question { logs: Some(Asked::Ends(ids.to_vec())), ..Question::default() };
-    if let Some(told) = ask(shared, leader, &question).await?.logs {
-        return Some(answered(ids, told.ends));
-    }
-    let named = |id: &PartitionId| Some((image.topic(id.topic_id)?.name.to_string(), id.partition));
-    let question = Question { partitions: ids.iter().map(named).collect::<Option<_>>()?, ..Question::default() };
-    let replicas = ask(shared, leader, &question).await?.replicas;
-    let ends = question.partitions.iter().map(|(topic, index)| {
-        let replica = replicas.get(&format!("{topic}-{index}"))?;
-        Some(Ends { start: replica.log_start, stable: None, end: replica.high_watermark, sent_bytes: None })
-    });
-    Some(answered(ids, ends.collect()))
 }
 
 pub(super) async fn search(shared: &Shared, image: &Image, all: BTreeSet<Search>) -> BTreeMap<Search, Next> {

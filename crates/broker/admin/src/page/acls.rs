@@ -50,7 +50,7 @@ fn list(view: &View<'_>, acls: &[&Acl], note: &Html) -> Html {
             td .name { bdi { (label(&acl.principal)) } }
             td {
                 @if acl.permission == Permission::Allow { (badge("healthy", "allow")) } @else { (badge("critical", "deny")) }
-                @if acl.is_void() || view.image.acls().ignores(acl) { " " (badge("warning", "matches no client")) }
+                @if acl.is_void() { " " (badge("warning", "matches no client")) }
             }
             td { (format!("{:?}", acl.operation)) }
             td .name { bdi { (label(&acl.host)) } }
@@ -59,14 +59,7 @@ fn list(view: &View<'_>, acls: &[&Acl], note: &Html) -> Html {
     table("acls", "ACLs", note, &["Resource", "Name", "Principal", "Permission", "Operation", "Host"], rows)
 }
 
-pub(super) fn troubles(acls: &Acls) -> impl Iterator<Item = Trouble> + use<> {
-    let ignored = (
-        acls.iter().filter(|acl| acls.ignores(acl)).count(),
-        "with a subnet, which the earlier release ignores",
-        "Review them with `chronik acl list`. When the upgrade is finished, such denials apply, and such permissions \
-         stay without effect until you add them again.",
-    );
-    let void = (acls.iter().filter(|acl| acl.is_void()).count(), "that no client can match", Kind::AclsVoid.remedy());
-    let found = [ignored, void].into_iter().filter(|(number, ..)| *number > 0);
-    found.map(|(number, what, remedy)| Kind::AclsVoid.trouble(format!("{} {what}", count(number, "ACL")), remedy))
+pub(super) fn troubles(acls: &Acls) -> Option<Trouble> {
+    let void = acls.iter().filter(|acl| acl.is_void()).count();
+    (void > 0).then(|| Kind::AclsVoid.found(format!("{} that no client can match", count(void, "ACL"))))
 }

@@ -2,7 +2,6 @@
 //!
 //! *Invariants*: a figure that a silent broker would have to supply is a dash, never a zero.
 
-use cluster::quorum::Unanswered;
 use maud::{Html, html};
 use metadata::image::Broker;
 use model::BrokerId;
@@ -35,7 +34,7 @@ pub(super) fn one(view: &View<'_>, id: BrokerId, timeline: &Timeline) -> Html {
         } @else {
             p #missing .note {
                 "The broker's topics and settings are missing, because it "
-                @if report.is_some() { "is starting or runs an earlier build." } @else { "does not answer." }
+                @if report.is_some() { "is starting." } @else { "does not answer." }
             }
         }
     }
@@ -115,8 +114,7 @@ fn state(view: &View<'_>, broker: &Broker) -> Html {
         Err(_) if broker.leaving.is_some() => ("warning", "stopped", since()),
         Err(_) if broker.fenced => ("critical", "down", since()),
         // While a controller hears the broker, it counts as up.
-        Err(Unanswered::Silent) => ("critical", "silent", since().filter(|_| view.image.controller().is_none())),
-        Err(Unanswered::EarlierBuild) => ("healthy", "live", None),
+        Err(_) => ("critical", "silent", since().filter(|_| view.image.controller().is_none())),
     };
     html! { (badge(class, state)) @if let Some(detail) = detail { " " small { (detail) } } }
 }

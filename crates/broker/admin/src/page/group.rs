@@ -1,8 +1,7 @@
 //! The page of one group: its members, and its lag over time and by partition.
 //!
-//! *Invariants*: a coordinator that is silent, or runs an earlier build, is never taken for a missing group.
+//! *Invariants*: a coordinator that is silent is never taken for a missing group.
 
-use cluster::quorum::Unanswered;
 use extensions::lag::Note;
 use maud::{Html, html};
 use model::BrokerId;
@@ -51,11 +50,8 @@ fn obstacle(view: &View<'_>, label: &str) -> Option<String> {
 fn of_broker(view: &View<'_>, broker: BrokerId, role: &str) -> Option<String> {
     let why = match view.reports.get(&broker)?.as_ref().map(|report| &report.group) {
         Ok(Some(Opened::Absent | Opened::Found(_))) => return None,
-        Ok(Some(Opened::Pending)) => "is busy or still loading it. Try again in a moment",
-        Ok(None) | Err(Unanswered::EarlierBuild) => {
-            "runs an earlier build that does not report members or lag by partition. Use “chronik group describe”"
-        }
-        Err(Unanswered::Silent) => "does not answer",
+        Ok(Some(Opened::Pending) | None) => "is busy or still loading it. Try again in a moment",
+        Err(_) => "does not answer",
     };
     Some(format!("Broker {} {role} this group, but {why}.", broker.0))
 }

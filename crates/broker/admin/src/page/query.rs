@@ -88,8 +88,7 @@ impl PageQuery {
             PageQuery { tab: Tab::Brokers, broker: id.parse().ok().map(BrokerId), ..rest }
         } else {
             let named = exact("view").and_then(|name| Tab::ALL.into_iter().find(|tab| tab.name() == name));
-            // Links of earlier releases page through the topics without a tab.
-            PageQuery { tab: named.unwrap_or(if rest.page > 0 { Tab::Topics } else { Tab::Overview }), ..rest }
+            PageQuery { tab: named.unwrap_or(Tab::Overview), ..rest }
         }
     }
 
@@ -129,8 +128,8 @@ mod tests {
         {
             assert_eq!(PageQuery::parse(&link[1..]).link(2), link);
         }
-        let tabs = ["page=2", "view=x", "broker=x", "view=acls&group=g"].map(|query| PageQuery::parse(query).tab);
-        assert_eq!(tabs, [Tab::Topics, Tab::Overview, Tab::Brokers, Tab::Groups]);
+        let tabs = ["view=x", "broker=x", "view=acls&group=g"].map(|query| PageQuery::parse(query).tab);
+        assert_eq!(tabs, [Tab::Overview, Tab::Brokers, Tab::Groups]);
         assert_eq!(["page=0", "page=-1", "page=x", "%"].map(|query| PageQuery::parse(query).page), [0; 4]);
         assert_eq!(Excerpt::page(Vec::from_iter(0..7), PageQuery::parse("page=4000000000").page, 3).rows, [6]);
     }

@@ -112,7 +112,7 @@ impl<'a> Rows<'a> {
             logs: None,
             topics: self.topics.rows.iter().map(|row| row.topic.name.to_string()).collect(),
             partitions: partitions.map(|row| (row.topic.name.to_string(), row.index)).collect(),
-            // An earlier build cannot open a group, but this filter finds its summary.
+            // This finds the summary of an opened group.
             filter: query.group.as_ref().map_or_else(|| query.filter.clone(), |group| group.to_lowercase()),
             groups: Some(groups_wanted(query)),
             groups_of: query.topic.clone(),

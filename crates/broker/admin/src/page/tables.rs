@@ -90,7 +90,7 @@ pub(super) fn moves(view: &View<'_>) -> Html {
 
 /// The worst groups of the cluster, or of the topic that the page is about.
 pub(super) fn groups(view: &View<'_>) -> Html {
-    let reports = || view.answers().filter(|(_, report)| report.groups_of == view.query.topic);
+    let reports = || view.answers();
     let all = reports().flat_map(|(broker, report)| report.groups.iter().map(move |group| (broker, group)));
     let mut rows: Vec<_> = all.collect();
     rows.sort_by_key(|(_, group)| group.rank());

@@ -22,7 +22,7 @@ pub(super) fn sections(view: &View<'_>) -> Html {
     html! {
         @if !lacking.is_empty() {
             p #missing .note {
-                "This page lacks the load of broker " (ids(&lacking)) ": it runs an earlier build, is starting, or has a blocked shard."
+                "This page lacks the load of broker " (ids(&lacking)) ": it is starting, or has a blocked shard."
             }
         }
         @if has_figures {

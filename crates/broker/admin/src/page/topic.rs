@@ -6,7 +6,7 @@ use config::running::Running;
 use config::topic::describe;
 use maud::{Html, html};
 
-use super::cells::{ids, pages};
+use super::cells::pages;
 use super::query::{PageQuery, Tab};
 use super::{View, acls, configs, tables};
 use crate::report::broker::Setting;
@@ -15,15 +15,11 @@ pub(super) fn sections(view: &View<'_>) -> Html {
     let Some(row) = view.rows.topics.rows.first() else {
         return missing(view);
     };
-    let earlier = Vec::from_iter(view.answers().filter(|(_, report)| report.groups_of.is_none()).map(|(id, _)| id));
     let described = describe::topic(&row.topic.configs, &Running::of(view.config, view.image, view.me));
     let partitions = &view.rows.of_topic;
     html! {
         (tables::topics(view))
         (tables::groups(view))
-        @if !earlier.is_empty() {
-            p .note { "This list lacks the groups of broker " (ids(&earlier)) ": an earlier build cannot list groups by topic." }
-        }
         (tables::queues(view))
         (tables::moves(view))
         (tables::partitions(view, "Partitions", partitions, &pages(partitions, |page| view.query.link(page))))

@@ -11,14 +11,13 @@ use model::BrokerId;
 use units::time;
 
 use super::View;
-use super::cells::{badge, broker_link, extent, figure, ids, table, tiles, topic_link, topic_url};
+use super::cells::{badge, broker_link, extent, figure, table, tiles, topic_link, topic_url};
 use super::units::number;
 use crate::excerpt::{Excerpt, PAGE_ROWS};
 use crate::report::transactions::Listed;
 
 pub(super) fn sections(view: &View<'_>) -> Html {
     let lists = Vec::from_iter(view.answers().filter_map(|(id, report)| Some((id, report.transactions.as_ref()?))));
-    let earlier = Vec::from_iter(view.answers().filter(|(_, report)| report.transactions.is_none()).map(|(id, _)| id));
     let lacks_leader =
         transactions_topic(view.image).is_some_and(|it| it.partitions.values().any(|it| it.leader.is_none()));
     let sum = |of: fn(&Listed) -> u64| number(lists.iter().map(|(_, listed)| of(listed)).sum::<u64>());
@@ -29,9 +28,6 @@ pub(super) fn sections(view: &View<'_>) -> Html {
             ("Committed since the brokers started", sum(|it| it.committed)),
             ("Aborted since the brokers started", sum(|it| it.aborted)),
         ]))
-        @if !earlier.is_empty() {
-            p .note { "This page lacks the transactions of broker " (ids(&earlier)) ": an earlier build does not report them." }
-        }
         @if lacks_leader { p .note { "This page may lack transactions: a partition of __transaction_state has no leader." } }
         (late(&lists))
         (open(&lists))

@@ -4,7 +4,6 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use cluster::quorum::Unanswered;
 use config::broker::BrokerConfig;
 use config::deleting::Disagreement;
 use config::running::{Running, Throttles};
@@ -51,7 +50,7 @@ pub(super) fn find(view: &View<'_>) -> Vec<Trouble> {
     found.extend(super::acls::troubles(view.image.acls()));
     found.extend(view.answers().flat_map(|(_, report)| report.troubles.iter().cloned()));
     let builds: BTreeSet<&str> = view.answers().map(|(_, report)| &*report.build).collect();
-    if builds.len() > 1 || view.reports.values().any(|report| matches!(report, Err(Unanswered::EarlierBuild))) {
+    if builds.len() > 1 {
         found.push(Kind::MixedBuilds.found("The brokers run different builds".into()));
     }
     found.extend(view.disagreements.iter().map(of_disagreement));
@@ -156,7 +155,6 @@ fn of_broker(view: &View<'_>, broker: &Broker) -> Option<Trouble> {
             (Kind::BrokerCatchingUp, "is catching up".into(), Kind::BrokerCatchingUp.remedy())
         }
         Ok(report) => (Kind::BrokerDown, format!("is {}", report.state), "Wait until it is ready."),
-        Err(Unanswered::EarlierBuild) if broker.is_live() => return None,
         Err(_) if broker.leaving.is_some() => (
             Kind::BrokerDown,
             "was stopped".into(),

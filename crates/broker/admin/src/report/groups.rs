@@ -11,7 +11,7 @@ use crate::lag::watch::{self, Row, Watch};
 
 /// Maximum number of groups in a report. The page reaches the others only by a search.
 pub(crate) const GROUPS_MAX: usize = 1000;
-/// What an earlier build expects, which asks for no number.
+/// For a question that asks for no number.
 const GROUPS_DEFAULT: usize = 25;
 /// Maximum number of topics that are named for a group.
 const TOPICS_MAX: usize = 3;
@@ -39,9 +39,8 @@ impl Group {
         Amount { value: self.lag, is_exact: !self.may_lag_more }
     }
 
-    /// An earlier build calls idle groups stuck too.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.stalled_partitions > 0 || (self.stuck_seconds.is_some() && self.members > 0)
+        self.stalled_partitions > 0
     }
 
     /// The order of the page: the worst first, and idle groups last.

@@ -17,9 +17,6 @@ use crate::report::links::LinkSample;
 use crate::report::{Question, Report};
 use crate::{ANSWER_MAX, Shared, lock, now};
 
-/// An earlier build answers with its whole report, so it is asked only once in so many intervals.
-pub(crate) const EARLIER_BUILD_INTERVALS: usize = 5;
-
 #[derive(Default)]
 pub(crate) struct Collector {
     heard: BTreeMap<BrokerId, Heard>,
@@ -29,8 +26,7 @@ pub(crate) struct Collector {
 
 struct Heard {
     at: Instant,
-    /// `None` for an earlier build, which keeps no timeline.
-    up_seconds: Option<u64>,
+    up_seconds: u64,
     round_trip: Duration,
 }
 
@@ -41,7 +37,7 @@ impl Collector {
         self.heard.retain(|broker, _| image.brokers().contains_key(broker));
         let (me, begun) = (shared.config.process.node_id, now());
         let others = image.brokers().values().filter(|broker| broker.id != me && !broker.fenced);
-        let mut questions = Vec::from_iter(others.filter_map(|it| Some((it.id, it.id, self.due(it.id, begun)?))));
+        let mut questions = Vec::from_iter(others.map(|it| (it.id, it.id, self.due(it.id, begun))));
         if let Some(witness) = self.longest_running(begun) {
             let unknown =
                 image.brokers().keys().filter(|it| !self.heard.contains_key(it) && !self.recalled.contains(it));
@@ -62,7 +58,7 @@ impl Collector {
     fn sample_links(&self, shared: &Shared, image: &Image, begun: Instant) {
         let (me, totals) = (shared.config.process.node_id, shared.metrics.link_totals());
         let samples = image.live_brokers().filter(|broker| broker.id != me).map(|peer| {
-            let heard = self.heard.get(&peer.id).filter(|heard| heard.at == begun && heard.up_seconds.is_some());
+            let heard = self.heard.get(&peer.id).filter(|heard| heard.at == begun);
             let sample = LinkSample {
                 round_trip: heard.map(|heard| heard.round_trip),
                 totals: totals.get(&peer.id).copied().unwrap_or_default(),
@@ -73,26 +69,24 @@ impl Collector {
         lock(&shared.reporter).links.add(samples.collect());
     }
 
-    /// How many samples to ask the broker for, if it is its turn.
-    fn due(&self, broker: BrokerId, now: Instant) -> Option<usize> {
-        let Some(heard) = self.heard.get(&broker) else { return Some(LENGTH) };
-        let missed = (now - heard.at).div_duration_f64(INTERVAL).round() as usize;
-        (heard.up_seconds.is_some() || missed >= EARLIER_BUILD_INTERVALS).then_some(missed + 1)
+    /// How many samples to ask the broker for.
+    fn due(&self, broker: BrokerId, now: Instant) -> usize {
+        self.heard.get(&broker).map_or(LENGTH, |heard| (now - heard.at).div_duration_f64(INTERVAL).round() as usize + 1)
     }
 
     fn longest_running(&self, now: Instant) -> Option<BrokerId> {
         let answering = self.heard.iter().filter(|(_, heard)| now - heard.at < 2 * INTERVAL);
-        Some(answering.filter_map(|(broker, heard)| Some((heard.up_seconds?, *broker))).max()?.1)
+        Some(answering.map(|(broker, heard)| (heard.up_seconds, *broker)).max()?.1)
     }
 }
 
 async fn fetch(shared: &Shared, broker: BrokerId, of: BrokerId, length: usize, at: Instant) -> Option<Heard> {
     let question = Question { track: Some(Asked { broker: of.0, length }), ..Question::default() };
     let asked = now();
-    let Report { track, history, up_seconds, .. } = shared.ask(broker, &question, ANSWER_MAX).await.ok()?;
-    let (round_trip, up_seconds) = (now() - asked, track.is_some().then_some(up_seconds));
+    let Report { track, up_seconds, .. } = shared.ask(broker, &question, ANSWER_MAX).await.ok()?;
+    let round_trip = now() - asked;
     let track = match broker == of {
-        true => Track { up_at_ms: Some(Rt::Ring.wall_ms()), ..track.unwrap_or_else(|| history[..].into()) },
+        true => Track { up_at_ms: Some(Rt::Ring.wall_ms()), ..track? },
         false => track?,
     };
     lock(&shared.timeline).fill(of, track);

@@ -6,7 +6,6 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::AccessError;
 use metadata::request::ControllerCall;
-use model::level;
 
 use crate::RequestContext;
 use crate::broker::UNTIMED_WAIT;
@@ -66,14 +65,11 @@ where
 {
     let refuse = |error: AccessError| refusal(&error, error.to_string());
     let valid: Vec<I> = items.iter().flatten().cloned().collect();
-    let reply = match context.broker.image().level() {
-        _ if valid.is_empty() => Ok(Vec::new()),
-        // The controller may run a build that does not know the request.
-        ..level::SECURITY => Err(refuse(AccessError::LevelTooLow)),
-        _ => {
-            let reply = context.broker.change_metadata(request_of(valid), UNTIMED_WAIT).await;
-            reply.map_err(|error| refusal(&error, error.to_string()))
-        }
+    let reply = if valid.is_empty() {
+        Ok(Vec::new())
+    } else {
+        let reply = context.broker.change_metadata(request_of(valid), UNTIMED_WAIT).await;
+        reply.map_err(|error| refusal(&error, error.to_string()))
     };
     let mut reply = reply.map(Vec::into_iter);
     let unanswered = || refusal(&ResponseError::UnknownServerError, "The controller's reply is incomplete.".to_owned());

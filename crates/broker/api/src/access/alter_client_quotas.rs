@@ -17,10 +17,7 @@ use crate::access::describe_client_quotas::{CLIENT_ID, IP, USER};
 
 pub(crate) async fn run(context: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let AlterClientQuotasRequest { entries, validate_only, .. } = request;
-    // The controller checks the level too, but one of an earlier build could not decode the request.
-    let level = context.broker.image().level();
-    let alterations =
-        entries.iter().map(|entry| alteration(entry).and_then(|it| it.at_level(level)).map_err(invalid)).collect();
+    let alterations = entries.iter().map(|entry| alteration(entry).map_err(invalid)).collect();
     let results = change(context, alterations, |alterations| AlterQuotas { alterations, validate_only }).await;
     let entries = entries.into_iter().zip(results.into_iter().map(outcome)).map(|(entry, (code, message))| {
         let entity = entry.entity.into_iter().map(|part| {

@@ -63,6 +63,5 @@ fn code_of(error: MoveError, partition_exists: bool) -> ResponseError {
         MoveError::NoReplica => ResponseError::ReplicaNotAvailable,
         MoveError::Storage => ResponseError::KafkaStorageError,
         MoveError::TooFewReplicas => ResponseError::NotEnoughReplicas,
-        MoveError::Level => ResponseError::UnsupportedVersion,
     }
 }

@@ -13,7 +13,7 @@ use model::level;
 
 use crate::RequestContext;
 use crate::cluster::members::{Outcome, refusal};
-use crate::wire::api_versions::features_at;
+use crate::wire::api_versions::FEATURES;
 use crate::wire::error::NONE;
 
 /// First version whose response has no result for each feature.
@@ -44,7 +44,7 @@ async fn update(context: &RequestContext, request: &UpdateFeaturesRequest) -> Ou
                 return invalid(format!("{level} is above the current level, {current}, so this is no downgrade"));
             }
             Ok(level) if update.feature.as_str() == level::FEATURE && wanted.is_none() => wanted = Some(level),
-            _ if features_at(current).any(|feature| (feature.name, feature.version) == asked) => {}
+            _ if FEATURES.contains(&asked) => {}
             _ => return invalid(format!("only {} can be raised, to at most {}", level::FEATURE, level::NEWEST)),
         }
     }
@@ -53,7 +53,7 @@ async fn update(context: &RequestContext, request: &UpdateFeaturesRequest) -> Ou
     match context.broker.change_metadata(RaiseLevel { level, validate_only: request.validate_only }, wait).await {
         Ok(Ok(())) => (NONE, None),
         Ok(Err(reason)) => invalid(reason),
-        Err(SubmitError::Busy) => invalid("the controller is busy, or runs an earlier build".to_owned()),
+        Err(SubmitError::Busy) => invalid("the controller is busy".to_owned()),
         Err(error) => refusal(&error, error.to_string()),
     }
 }

@@ -31,7 +31,7 @@ pub(crate) async fn run(context: &RequestContext, request: AlterConfigsRequest) 
 
 /// Builds an alteration that replaces the resource's configs with those in the request.
 fn replacement(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
-    let target = target(image, resource.resource_type, &resource.resource_name)?;
+    let target = target(resource.resource_type, &resource.resource_name)?;
     let set = resource.configs.iter().map(|config| ConfigOperation {
         name: config.name.to_string(),
         verb: ConfigVerb::Set,

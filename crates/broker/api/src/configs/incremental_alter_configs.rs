@@ -13,9 +13,8 @@ use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsRe
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{AlterConfigsError, ConfigAlteration, ConfigOperation, ConfigTarget, ConfigVerb};
-use metadata::image::Image;
 use metadata::request::{AlterConfigs, SubmitError};
-use model::{BrokerId, level};
+use model::BrokerId;
 
 use crate::RequestContext;
 use crate::broker::{Broker, UNTIMED_WAIT};
@@ -30,7 +29,7 @@ pub(crate) async fn run(
     let (loggers, stored): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|resource| resource.resource_type == BROKER_LOGGER);
     let mut outcomes = alter_loggers(context, &loggers, request.validate_only);
-    let changes = stored.iter().map(|resource| alteration(&context.broker.image(), resource)).collect();
+    let changes = stored.iter().map(|resource| alteration(resource)).collect();
     outcomes.extend(alter(&context.broker, changes, request.validate_only).await);
     let responses = loggers.into_iter().chain(stored).zip(outcomes).map(|(resource, (code, message))| {
         AlterConfigsResourceResponse::default()
@@ -99,7 +98,7 @@ fn code_of(error: &AlterConfigsError, target: &ConfigTarget) -> Code {
 }
 
 /// The topic, broker or group whose configs a request names.
-pub(crate) fn target(image: &Image, resource_type: i8, name: &str) -> Result<ConfigTarget, String> {
+pub(crate) fn target(resource_type: i8, name: &str) -> Result<ConfigTarget, String> {
     match resource_type {
         TOPIC | GROUP if name.is_empty() => Err("the name of the topic or group is empty".to_owned()),
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
@@ -108,18 +107,14 @@ pub(crate) fn target(image: &Image, resource_type: i8, name: &str) -> Result<Con
             let id = name.parse().map_err(|_| format!("'{name}' is not a broker id"))?;
             Ok(ConfigTarget::Broker(BrokerId(id)))
         }
-        // An older controller could not decode the request.
-        GROUP if image.level() < level::CONSUMER_GROUPS => {
-            Err("configs of groups are refused until the upgrade of the cluster is complete".to_owned())
-        }
         GROUP => Ok(ConfigTarget::Group(name.to_owned())),
         BROKER_LOGGER => Err("log levels can only be changed with IncrementalAlterConfigs".to_owned()),
         other => Err(format!("resource type {other} has no configs here")),
     }
 }
 
-fn alteration(image: &Image, resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
-    let target = target(image, resource.resource_type, &resource.resource_name)?;
+fn alteration(resource: &AlterConfigsResource) -> Result<ConfigAlteration, String> {
+    let target = target(resource.resource_type, &resource.resource_name)?;
     let operation = |config: &AlterableConfig| {
         Ok(ConfigOperation {
             name: config.name.to_string(),

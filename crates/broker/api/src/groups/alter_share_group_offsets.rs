@@ -17,7 +17,7 @@ use model::share::{FindStarts, StartQuery};
 
 use crate::broker::Broker;
 use crate::groups::catalog::Topics;
-use crate::groups::{ask_with_image, check_share_level, code, find_partition};
+use crate::groups::{ask_with_image, code, find_partition};
 use crate::{RequestContext, kind};
 
 pub(crate) async fn run(
@@ -45,7 +45,6 @@ pub(crate) async fn run(
 }
 
 async fn alter(broker: &Broker, group_id: &GroupId, offsets: Vec<(PartitionId, i64)>) -> Result<(), Refusal> {
-    check_share_level(broker)?;
     let queries = offsets.iter().map(|&(id, offset)| (id, StartQuery::Reset { offset }));
     let starts = broker.shard.find_share_starts(FindStarts(queries.collect())).await;
     let id = group_id.clone();

@@ -6,12 +6,12 @@
 //! *Versions*: 0 and 1. From 1 on the client chooses its member id, and may subscribe with a regular expression.
 
 use groups::assignor::Assignment;
-use groups::{ConsumerBeat, ConsumerHeartbeat, Error, Refusal};
+use groups::{ConsumerBeat, ConsumerHeartbeat, Refusal};
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions as Owned;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment as Assigned, TopicPartitions};
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::protocol::StrBytes;
-use model::{TopicId, level};
+use model::TopicId;
 
 use crate::groups::catalog::{Sender, Topics};
 use crate::groups::{ask_with_image, text};
@@ -35,10 +35,6 @@ pub(crate) async fn run(
 
 async fn beat(context: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> Result<ConsumerBeat, Refusal> {
     let (broker, group_id) = (&context.broker, request.group_id.clone());
-    if broker.image().level() < level::CONSUMER_GROUPS {
-        let why = "group.protocol=consumer is served once the upgrade of the cluster is complete";
-        return Err(Refusal::new(Error::CoordinatorNotAvailable, why));
-    }
     let config = broker.config.broker.group_config(broker.image().group_configs(&group_id));
     let client_id = context.client_id().unwrap_or_default();
     let client_host = format!("/{}", context.session.ip());

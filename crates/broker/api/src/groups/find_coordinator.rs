@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ::metadata::controller::{
     CONSUMER_OFFSETS, CreateTopicError, OffsetsTopic, TRANSACTION_STATE, TransactionsTopic, keeps_offsets,
-    offsets_topic, transactions_topic,
+    transactions_topic,
 };
 use ::metadata::image::Endpoint;
 use ::metadata::request::{ControllerCall, CreateOffsetsTopic, CreateTransactionsTopic};
@@ -19,7 +19,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
-use model::{BrokerId, level};
+use model::BrokerId;
 
 use crate::broker::Broker;
 use crate::topics::metadata;
@@ -65,16 +65,8 @@ pub(crate) fn single(
 
 pub(crate) async fn ensure_offsets_topic(broker: &Broker) -> Result<(), ResponseError> {
     let image = broker.image();
-    if image.level() < level::GROUPS {
-        return Err(ResponseError::CoordinatorNotAvailable);
-    }
-    match image.topic_by_name(CONSUMER_OFFSETS) {
-        Some(topic) if keeps_offsets(&image, topic) => return Ok(()),
-        // A controller of an earlier release would write committed offsets into the ordinary topic.
-        Some(_) if offsets_topic(&image).is_none() && image.level() < level::RENAMING => {
-            return Err(ResponseError::CoordinatorNotAvailable);
-        }
-        Some(_) | None => {}
+    if image.topic_by_name(CONSUMER_OFFSETS).is_some_and(|topic| keeps_offsets(topic)) {
+        return Ok(());
     }
     let config = &broker.config.broker;
     let topic = OffsetsTopic {
@@ -87,9 +79,6 @@ pub(crate) async fn ensure_offsets_topic(broker: &Broker) -> Result<(), Response
 
 async fn ensure_transactions_topic(broker: &Broker) -> Result<(), ResponseError> {
     let image = broker.image();
-    if image.level() < level::TRANSACTIONS {
-        return Err(ResponseError::CoordinatorNotAvailable);
-    }
     if transactions_topic(&image).is_some() {
         return Ok(());
     }

@@ -13,7 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use model::share::{FindStarts, ShareConfig, StartQuery, Starts};
 
 use crate::groups::catalog::Topics;
-use crate::groups::{ask_with_image, check_share_level, text};
+use crate::groups::{ask_with_image, text};
 use crate::{RequestContext, kind};
 
 pub(crate) async fn run(context: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
@@ -34,7 +34,6 @@ async fn handle_heartbeat(
     mut request: ShareGroupHeartbeatRequest,
 ) -> Result<ConsumerBeat, Refusal> {
     let broker = &context.broker;
-    check_share_level(broker)?;
     let group_id = request.group_id.clone();
     let read_config = || broker.config.broker.share_config(broker.image().group_configs(&group_id));
     let config = read_config();

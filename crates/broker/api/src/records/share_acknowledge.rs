@@ -20,7 +20,7 @@ pub(crate) async fn run(
 ) -> Result<ShareAcknowledgeResponse, Close> {
     let place = &context.session.share_session;
     let group = request.group_id.as_ref();
-    let claim = Claim::new(&context.broker, group, request.member_id.as_deref(), request.share_session_epoch);
+    let claim = Claim::new(group, request.member_id.as_deref(), request.share_session_epoch);
     let mut session = match claim.and_then(|claim| place.resume(claim)).map_err(Some) {
         Ok(session) => session,
         Err(it) => {

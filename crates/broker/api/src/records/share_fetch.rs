@@ -81,7 +81,7 @@ fn terms(context: &RequestContext, request: &ShareFetchRequest) -> Result<Terms,
 fn session(context: &RequestContext, request: &ShareFetchRequest) -> Result<Box<Session>, Refusal> {
     let place = &context.session.share_session;
     let session_epoch = request.share_session_epoch;
-    let claim = Claim::new(&context.broker, request.group_id.as_ref(), request.member_id.as_deref(), session_epoch)?;
+    let claim = Claim::new(request.group_id.as_ref(), request.member_id.as_deref(), session_epoch)?;
     let mut session = match session_epoch {
         FIRST_EPOCH if named(request).any(|(_, it)| !it.acknowledgement_batches.is_empty()) => {
             return Err(Refusal::invalid("a request that opens a share session cannot acknowledge records"));

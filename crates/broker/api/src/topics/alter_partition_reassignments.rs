@@ -10,9 +10,9 @@ use kafka_protocol::messages::alter_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use kafka_protocol::protocol::StrBytes;
-use metadata::controller::{ReassignError, Reassignment};
+use metadata::controller::Reassignment;
 use metadata::request::ReassignPartitions;
-use model::{BrokerId, level};
+use model::BrokerId;
 
 use crate::RequestContext;
 use crate::broker::timeout;
@@ -26,14 +26,8 @@ pub(crate) async fn run(
     let response =
         AlterPartitionReassignmentsResponse::default().with_allow_replication_factor_change(may_change_count);
     let partitions: Vec<Reassignment> = request.topics.iter().flat_map(reassignments).collect();
-    let outcomes = match context.broker.image().level() {
-        // The controller may run a build that does not know the request.
-        ..level::REASSIGNMENT => Ok(vec![Err(ReassignError::LevelTooLow); partitions.len()]),
-        _ => {
-            let change = ReassignPartitions { partitions, may_change_count };
-            context.broker.change_metadata(change, timeout(request.timeout_ms)).await
-        }
-    };
+    let change = ReassignPartitions { partitions, may_change_count };
+    let outcomes = context.broker.change_metadata(change, timeout(request.timeout_ms)).await;
     let mut outcomes = match outcomes {
         Ok(outcomes) => outcomes.into_iter(),
         Err(error) => return response.with_error_code(error.code()).with_error_message(Some(text(&error))),

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicN
 use kafka_protocol::protocol::StrBytes;
 use metadata::controller::{DeleteTopicError, DeletedTopic, TopicRef};
 use metadata::request::{DeleteTopics, HideTopics, PurgeTopics};
-use model::{TopicId, level};
+use model::TopicId;
 
 use crate::RequestContext;
 use crate::broker::timeout;
@@ -51,7 +51,7 @@ pub(crate) async fn run(context: &RequestContext, request: DeleteTopicsRequest) 
     let outcomes = if purges {
         let ids = topics.iter().filter_map(|topic| if let TopicRef::Id(id) = topic { Some(*id) } else { None });
         broker.change_metadata(PurgeTopics { ids: ids.collect() }, wait).await
-    } else if image.level() >= level::UNDELETE && broker.running(&image).broker().delete_topic_undo_ms > 0 {
+    } else if broker.running(&image).broker().delete_topic_undo_ms > 0 {
         broker.change_metadata(HideTopics { topics: topics.clone(), at_ms: broker.shard.cx.wall_ms() }, wait).await
     } else {
         broker.change_metadata(DeleteTopics { topics: topics.clone() }, wait).await

@@ -101,9 +101,6 @@ pub(crate) async fn fill(
     let broker = &context.broker;
     let search = find_topic(broker, Source::parse(id), !validate_only);
     let (folder, Found { origin, mut tiers }, _) = context.session.stay_open_during(&broker.rt, search).await?;
-    if broker.image().level() < model::level::KNOWN_STORE {
-        tiers.values_mut().for_each(|tier| (tier.flaws, tier.forks) = Default::default());
-    }
     topic.partitions = origin.partitions;
     topic.configs = configs::inherited(&origin.configs).into_iter().map(|(name, value)| (name, Some(value))).collect();
     topic.restored =

@@ -18,25 +18,15 @@ use model::level;
 use crate::RequestContext;
 use crate::TABLE;
 
-/// One of Kafka's features. It has a single version here, which is in force from a metadata level on.
-pub(crate) struct Feature {
-    pub(crate) name: &'static str,
-    pub(crate) version: i16,
-    since_level: u32,
-}
-
-const FEATURES: [Feature; 5] = [
+/// Kafka's features, each with the one version that this broker has.
+pub(crate) const FEATURES: [(&str, i16); 5] = [
     // That of Kafka 4.2.
-    Feature { name: "metadata.version", version: 29, since_level: level::FIRST },
-    Feature { name: "eligible.leader.replicas.version", version: 1, since_level: level::FIRST },
-    Feature { name: "transaction.version", version: 2, since_level: level::TRANSACTIONS },
-    Feature { name: "group.version", version: 1, since_level: level::CONSUMER_GROUPS },
-    Feature { name: "share.version", version: 1, since_level: level::SHARE_GROUPS },
+    ("metadata.version", 29),
+    ("eligible.leader.replicas.version", 1),
+    ("transaction.version", 2),
+    ("group.version", 1),
+    ("share.version", 1),
 ];
-
-pub(crate) fn features_at(level: u32) -> impl Iterator<Item = &'static Feature> {
-    FEATURES.iter().filter(move |feature| feature.since_level <= level)
-}
 
 pub(crate) async fn run(context: &RequestContext, _: ApiVersionsRequest) -> ApiVersionsResponse {
     let short = |level| i16::try_from(level).unwrap_or(i16::MAX);
@@ -51,11 +41,11 @@ pub(crate) async fn run(context: &RequestContext, _: ApiVersionsRequest) -> ApiV
         let feature = FinalizedFeatureKey::default().with_name(StrBytes::from_static_str(name));
         feature.with_min_version_level(version).with_max_version_level(version)
     };
-    let all = FEATURES.iter().map(|feature| supported(feature.name, feature.version, feature.version));
-    let in_force = features_at(current).map(|feature| finalized(feature.name, feature.version));
+    let all = FEATURES.into_iter().map(|(name, version)| supported(name, version, version));
+    let in_force = FEATURES.into_iter().map(|(name, version)| finalized(name, version));
     versions()
         .with_supported_features(
-            all.chain([supported(level::FEATURE, short(level::FIRST), short(level::NEWEST))]).collect(),
+            all.chain([supported(level::FEATURE, short(level::OLDEST), short(level::NEWEST))]).collect(),
         )
         .with_finalized_features_epoch(current.into())
         .with_finalized_features(in_force.chain([finalized(level::FEATURE, short(current))]).collect())

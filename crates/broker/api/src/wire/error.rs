@@ -232,8 +232,7 @@ impl KafkaCode for BatchError {
 impl KafkaCode for AccessError {
     fn code(&self) -> Code {
         let error = match self {
-            AccessError::LevelTooLow => ResponseError::UnsupportedVersion,
-            AccessError::InvalidRequest(_) => ResponseError::InvalidRequest,
+            AccessError::InvalidRequest(_) | AccessError::Retired => ResponseError::InvalidRequest,
             AccessError::OverLimit(_) => ResponseError::PolicyViolation,
             AccessError::UnacceptableCredential(_) => ResponseError::UnacceptableCredential,
             AccessError::DuplicateUser => ResponseError::DuplicateResource,
@@ -268,8 +267,7 @@ impl KafkaCode for MembersError {
     fn code(&self) -> Code {
         let error = match self {
             MembersError::Later(_) | MembersError::IsController(_) => ResponseError::RequestTimedOut,
-            MembersError::Level(_) => ResponseError::UnsupportedVersion,
-            MembersError::Refused(_) => ResponseError::InvalidRequest,
+            MembersError::Refused(_) | MembersError::Retired => ResponseError::InvalidRequest,
             MembersError::NoMember(_) => ResponseError::BrokerIdNotRegistered,
             MembersError::NoVoter(_) => ResponseError::VoterNotFound,
             MembersError::AlreadyVoter(_) => ResponseError::DuplicateVoter,
@@ -359,7 +357,6 @@ impl KafkaCode for ReassignError {
             ReassignError::CountChanges { .. } => ResponseError::InvalidReplicationFactor,
             ReassignError::Duplicate => ResponseError::InvalidRequest,
             ReassignError::OverBudget(_) => ResponseError::PolicyViolation,
-            ReassignError::LevelTooLow => ResponseError::UnsupportedVersion,
         };
         error.code()
     }

@@ -175,7 +175,7 @@ pub(super) fn decide(request: &Request, inputs: &DecisionInputs<'_>) -> Decision
         }
         // Only the shards know, and this broker has not started them yet.
         Request::DescribeBroker(_) => Decision { outcome: Reply::DescribeBroker(None), changes: Vec::new() },
-        Request::ListReadable(_) => Decision { outcome: Reply::ListReadable(Vec::new()), changes: Vec::new() },
+        Request::Retired(_) => Decision { outcome: Reply::Retired(()), changes: Vec::new() },
         Request::DescribeReplicas(_) => Decision { outcome: Reply::DescribeReplicas(Vec::new()), changes: Vec::new() },
         Request::DescribeSizes(_) => Decision { outcome: Reply::DescribeSizes(Vec::new()), changes: Vec::new() },
         Request::TellTime(_) => Decision { outcome: Reply::TellTime(None), changes: Vec::new() },

@@ -38,6 +38,7 @@ mod balance;
 mod controller_state;
 mod member_statuses;
 mod members;
+mod old_metadata;
 mod restore;
 mod restore_state;
 mod submit;
@@ -179,7 +180,10 @@ impl Machine {
             refusals: Refusals::default(),
             standings: Standings::new(&rules),
             gone_leader: None,
-            builds: BTreeMap::from([(me.node_id, Build { level: level::NEWEST, holds_upgrade })]),
+            builds: BTreeMap::from([(
+                me.node_id,
+                Build { level: level::NEWEST, holds_upgrade, serves_old_levels: false },
+            )]),
             memory_bytes: BTreeMap::from([(me.node_id, rules.memory_bytes)]),
             restore_state: RestoreState::at_start(origin, options.has_peer_listener),
             skips_lost_voters: origin == Origin::CopyWithLostVoters,

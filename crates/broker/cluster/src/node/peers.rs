@@ -40,7 +40,8 @@ impl Node {
     /// The broker's build does not support the current level. The error is a message to send to that broker.
     pub(crate) fn check_level(&self, broker: BrokerId, supports: &Supported) -> Result<(), String> {
         let (mut machine, level) = (self.machine.borrow_mut(), supports.metadata_level);
-        machine.on_build(broker, Build { level, holds_upgrade: supports.holds_upgrade });
+        let serves_old_levels = supports.serves_old_levels();
+        machine.on_build(broker, Build { level, holds_upgrade: supports.holds_upgrade, serves_old_levels });
         match machine.image().level() {
             needed if level < needed => Err(format!(
                 "the metadata is at level {needed}, broker {}'s build supports {level}: upgrade it",

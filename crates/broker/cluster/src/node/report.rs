@@ -127,8 +127,8 @@ pub(super) fn report(before: &Image, after: &Image, change: &Change) {
 }
 
 fn report_acls_after_upgrade(before: &Image, after: &Image) {
-    let (earlier, acls) = (before.acls(), after.acls());
-    for acl in acls.iter().filter(|acl| earlier.ignores(acl) && !acls.ignores(acl)).take(LINES_MAX) {
+    let acls = after.acls();
+    for acl in acls.iter().filter(|acl| acl.has_subnet() && !before.knows_subnets()).take(LINES_MAX) {
         tracing::warn!("the ACL ({acl}) applies from now on: earlier releases have ignored its subnet");
     }
     for acl in acls.iter().filter(|acl| acl.is_void()).take(LINES_MAX) {

@@ -12,8 +12,7 @@ use uuid::Uuid;
 use crate::peer::status::NodeStatus;
 use crate::peer::supported::Supported;
 
-/// The format of a hello. It stays 1, because the first release refuses all others. The messages after the hello have
-/// separate versions ([`Supported`]).
+/// The format of a hello. The messages after it have separate versions ([`Supported`]).
 pub const PEER_FORMAT: u32 = 1;
 pub const HELLO_BYTES_MAX: usize = 4 << 10;
 /// As [`Hello::to`] of a connection for [`Purpose::Bootstrap`]: whichever broker listens there, even the sender.
@@ -51,7 +50,7 @@ pub struct Introduction {
     /// Whether its image has its data directory. That of an initial voter which started late is recorded only then.
     #[prost(bool, tag = "4")]
     pub is_bound: bool,
-    /// See [`NodeStatus::process_id`]; 0 before protocol version 7.
+    /// See [`NodeStatus::process_id`].
     #[prost(fixed64, tag = "55")]
     pub process_id: u64,
 }
@@ -68,16 +67,12 @@ pub enum Purpose {
     Replication {
         from_shard: u32,
         to_shard: u32,
-        /// The stream's window, if the connection's protocol version has no grants. The oldest builds send `None`,
-        /// which means no limit.
-        window_bytes: Option<u32>,
         /// Whether the leader may send consumers to this follower.
         serves_reads: bool,
     },
-    /// Requests for the records that a damaged replica lacks, and their answers. Builds before protocol version 4 close
-    /// such a connection.
+    /// Requests for the records that a damaged replica lacks, and their answers.
     Repair { to_shard: u32 },
-    /// Calls between the coordinators of transactions and the leaders of partitions, from protocol version 6 on.
+    /// Calls between the coordinators of transactions and the leaders of partitions.
     Calls { to_shard: u32 },
 }
 
@@ -97,7 +92,7 @@ pub struct Refusal {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dismissal {
-    /// It is no member in the sender's metadata. The sender's status is missing before protocol version 7.
+    /// It is no member in the sender's metadata.
     Removed(Option<Box<NodeStatus>>),
     /// As `Removed`, but its broker is a member with another data directory.
     Replaced(Box<NodeStatus>),
@@ -148,13 +143,13 @@ struct HelloRecord {
     broker_epoch: Option<i64>,
     #[prost(int32, tag = "10")]
     to: i32,
-    #[prost(message, optional, tag = "11")]
-    supports: Option<SupportedRecord>,
+    #[prost(message, required, tag = "11")]
+    supports: SupportedRecord,
     #[prost(message, optional, tag = "12")]
     introduction: Option<Introduction>,
 }
 
-/// The encoding of [`Supported`]. Hellos of the first release do not have it.
+/// The encoding of [`Supported`].
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct SupportedRecord {
     #[prost(uint32, tag = "1")]
@@ -191,8 +186,7 @@ struct ReplicationRecord {
     from_shard: u32,
     #[prost(uint32, tag = "2")]
     to_shard: u32,
-    #[prost(uint32, optional, tag = "3")]
-    window_bytes: Option<u32>,
+    // Tag 3 is retired.
     #[prost(bool, tag = "4")]
     serves_reads: bool,
 }
@@ -209,8 +203,8 @@ struct HelloReplyRecord {
     node: i32,
     #[prost(message, optional, tag = "5")]
     directory_id: Option<Id>,
-    #[prost(message, optional, tag = "6")]
-    supports: Option<SupportedRecord>,
+    #[prost(message, required, tag = "6")]
+    supports: SupportedRecord,
     #[prost(bool, tag = "7")]
     is_removed: bool,
     #[prost(message, optional, boxed, tag = "55")]
@@ -222,24 +216,14 @@ struct HelloReplyRecord {
 }
 
 impl SupportedRecord {
-    fn of(supported: &Supported) -> Option<SupportedRecord> {
+    fn of(supported: &Supported) -> SupportedRecord {
         let Supported { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade } = *supported;
-        (*supported != Supported::FIRST).then_some(SupportedRecord {
-            oldest_version,
-            newest_version,
-            metadata_level,
-            memory_bytes,
-            holds_upgrade,
-        })
+        SupportedRecord { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade }
     }
 
-    fn read(record: Option<SupportedRecord>) -> Supported {
-        record.map_or(
-            Supported::FIRST,
-            |SupportedRecord { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade }| {
-                Supported { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade }
-            },
-        )
+    fn read(self) -> Supported {
+        let SupportedRecord { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade } = self;
+        Supported { oldest_version, newest_version, metadata_level, memory_bytes, holds_upgrade }
     }
 }
 
@@ -251,8 +235,8 @@ impl Hello {
             Purpose::Bootstrap => PurposeRecord::Bootstrap(true),
             Purpose::Repair { to_shard } => PurposeRecord::Repair(to_shard),
             Purpose::Calls { to_shard } => PurposeRecord::Calls(to_shard),
-            Purpose::Replication { from_shard, to_shard, window_bytes, serves_reads } => {
-                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes, serves_reads })
+            Purpose::Replication { from_shard, to_shard, serves_reads } => {
+                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, serves_reads })
             }
         };
         let record = HelloRecord {
@@ -282,8 +266,8 @@ impl Hello {
                 PurposeRecord::Bootstrap(_) => Purpose::Bootstrap,
                 PurposeRecord::Repair(to_shard) => Purpose::Repair { to_shard },
                 PurposeRecord::Calls(to_shard) => Purpose::Calls { to_shard },
-                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, window_bytes, serves_reads }) => {
-                    Purpose::Replication { from_shard, to_shard, window_bytes, serves_reads }
+                PurposeRecord::Replication(ReplicationRecord { from_shard, to_shard, serves_reads }) => {
+                    Purpose::Replication { from_shard, to_shard, serves_reads }
                 }
             };
         Ok(Hello {
@@ -294,7 +278,7 @@ impl Hello {
             broker_epoch: record.broker_epoch.map(BrokerEpoch),
             to: BrokerId(record.to),
             purpose,
-            supports: SupportedRecord::read(record.supports),
+            supports: record.supports.read(),
             introduction: record.introduction,
         })
     }
@@ -352,7 +336,7 @@ impl HelloReply {
             cluster_id: record.cluster_id,
             node: BrokerId(record.node),
             directory_id: directory_id.into(),
-            supports: SupportedRecord::read(record.supports),
+            supports: record.supports.read(),
             status: record.status,
         }))
     }
@@ -386,18 +370,15 @@ mod tests {
 
     #[test]
     fn encoded_messages_decode_to_the_same() {
-        let replication =
-            |window_bytes| Purpose::Replication { from_shard: 0, to_shard: 3, window_bytes, serves_reads: false };
         let streams = [
-            replication(None),
-            replication(Some(1 << 20)),
+            Purpose::Replication { from_shard: 0, to_shard: 3, serves_reads: false },
             Purpose::Repair { to_shard: 0 },
             Purpose::Calls { to_shard: 2 },
         ];
         for purpose in [Purpose::Raft, Purpose::Control, Purpose::Bootstrap].into_iter().chain(streams) {
             let said = hello(purpose);
             assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);
-            let said = Hello { cluster_id: None, broker_epoch: None, supports: Supported::FIRST, ..said };
+            let said = Hello { cluster_id: None, broker_epoch: None, ..said };
             assert_eq!(Hello::from_bytes(&said.to_bytes()).unwrap(), said);
         }
         let (node, supports) = (BrokerId(0), Supported::OURS);
@@ -416,15 +397,6 @@ mod tests {
         assert_eq!(hello(Purpose::Raft).to_bytes()[..4], [0x08, 1, 0x10, 1]);
         assert_eq!(unknown.to_bytes()[..4], [0x08, 1, 0x10, 1]);
         assert_eq!(hello(Purpose::Control).to_bytes()[..4], [0x08, 1, 0x18, 1]);
-    }
-
-    /// The first release writes and reads fields 1 to 10 of a hello, and 1 to 5 of an answer.
-    #[test]
-    fn a_hello_without_versions_is_of_the_first_release() {
-        let record =
-            HelloRecord { supports: None, ..HelloRecord::decode(&hello(Purpose::Raft).to_bytes()[..]).unwrap() };
-        let heard = Hello::from_bytes(&record.encode_to_vec()).unwrap();
-        assert_eq!(heard, Hello { supports: Supported::FIRST, ..hello(Purpose::Raft) });
     }
 
     #[test]

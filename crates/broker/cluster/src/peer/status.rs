@@ -1,4 +1,4 @@
-//! What a member tells the others about its metadata, from protocol version 7 on.
+//! What a member tells the others about its metadata.
 //!
 //! *Which core*: metadata. *Invariants*: a status may be outdated, but it was true of the process that sent it.
 //! *Not here*: what follows from it (`node::machine::restore`).

@@ -6,42 +6,14 @@
 //!
 //! | protocol version | adds |
 //! |---|---|
-//! | 1 | the first release; its hellos do not say what it supports |
-//! | 2 | followers report what they have deleted; brokers can ask for other leaders while their disk does not work |
-//! | 3 | leaders report followers that have lost records; brokers can request the topic of committed offsets |
-//! | 4 | followers can object to a truncation, and report a disk at its limit; leaders can step down, and say which tombstones all replicas have; replicas repair each other; brokers declare their defaults, join and leave; a broker answers a hello that names no broker id (DNS discovery); followers serve consumers |
-//! | 5 | brokers report on themselves for the status page, and pass on changes of users, ACLs and quotas |
-//! | 6 | brokers can request the topic of transactions |
-//! | 7 | members tell each other their statuses; leaders pass on the producers of deleted batches; the requests and fields of metadata level 9 |
-//! | 8 | a leader's frame leaves large batches to their own CRCs; the requests and fields of tiered storage |
-//! | 9 | the requests and fields of metadata level 10 |
-//! | 10 | leaders load and store the progress of share groups, and tell coordinators the offsets of their logs |
-//! | 11 | leaders tell coordinators where a share group begins |
-//! | 12 | followers grant the windows of replication streams |
-//! | 13 | heartbeats name the followers to which replication has stalled, and ask to shed leaderships |
+//! | 13 | the oldest that this build speaks |
 //! | 14 | heartbeats warn of slow and stalled disks, and their replies advise; brokers report each disk, and ask for sizes and for the time; a former leader asks its successor which records are committed |
 
+use metadata::request::wire::OLDEST_VERSION;
 use model::level;
 
-/// The first protocol version in which followers report their log start offset.
-pub const TELLS_LOG_START: u32 = 2;
-/// The first protocol version in which leaders say which tombstones may go.
-pub const TELLS_TOMBSTONES: u32 = 4;
-/// The first protocol version in which brokers can ask to join.
-pub(crate) const JOINS: u32 = 4;
-/// The first protocol version in which followers say that their disks are at their limits.
-pub const TELLS_FULL: u32 = 4;
-/// The first protocol version in which followers serve consumers.
-pub const TELLS_READS: u32 = 4;
-/// The first protocol version in which members tell each other their statuses.
-pub(crate) const TELLS_STATUS: u32 = 7;
-/// The first protocol version in which leaders pass on what they remember of deleted batches.
-pub const TELLS_PRODUCERS: u32 = 7;
-/// The first protocol version in which the CRC of a leader's frame leaves out the records of large batches.
-pub(crate) const TRUSTS_BATCH_CRCS: u32 = 8;
-/// The first protocol version in which followers grant the windows of replication streams.
-pub const GRANTS_WINDOWS: u32 = 12;
-
+/// The first protocol version of the builds that raise old metadata, and do not serve with it.
+const RAISES_OLD_METADATA: u32 = 14;
 const NEWEST_VERSION: u32 = 14;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,14 +29,16 @@ pub struct Supported {
 
 impl Supported {
     pub const OURS: Supported = Supported {
-        oldest_version: 1,
+        oldest_version: OLDEST_VERSION,
         newest_version: NEWEST_VERSION,
         metadata_level: level::NEWEST,
         memory_bytes: None,
         holds_upgrade: false,
     };
-    /// What the first release supports.
-    pub const FIRST: Supported = Supported { newest_version: 1, metadata_level: level::FIRST, ..Supported::OURS };
+
+    pub(crate) fn serves_old_levels(&self) -> bool {
+        self.newest_version < RAISES_OLD_METADATA
+    }
 
     /// The version for a connection with this peer; `None`: there is none that both support.
     pub fn version_with(&self, peer: &Supported) -> Option<u32> {
@@ -76,7 +50,10 @@ impl Supported {
     pub(crate) fn mismatch(&self, peer: &Supported) -> String {
         let Supported { oldest_version: oldest, newest_version: newest, .. } = self;
         let (peer_oldest, peer_newest) = (peer.oldest_version, peer.newest_version);
-        format!("protocol versions {oldest} to {newest} here, {peer_oldest} to {peer_newest} there: none in common")
+        format!(
+            "protocol versions {oldest} to {newest} here, {peer_oldest} to {peer_newest} there: none in common. Stop all \
+             brokers for this upgrade; see docs/reference/releases.md"
+        )
     }
 }
 
@@ -86,7 +63,7 @@ mod tests {
 
     #[test]
     fn both_ends_choose_the_newest_version_that_both_speak() {
-        let speaks = |oldest_version, newest_version| Supported { oldest_version, newest_version, ..Supported::FIRST };
+        let speaks = |oldest_version, newest_version| Supported { oldest_version, newest_version, ..Supported::OURS };
         for (one, other, chosen) in [
             (speaks(1, 2), speaks(1, 1), Some(1)),
             (speaks(1, 2), speaks(2, 5), Some(2)),
@@ -95,6 +72,5 @@ mod tests {
             assert_eq!(one.version_with(&other), chosen);
             assert_eq!(other.version_with(&one), chosen);
         }
-        assert_eq!(Supported::OURS.version_with(&Supported::FIRST), Some(1), "the first release can be upgraded");
     }
 }

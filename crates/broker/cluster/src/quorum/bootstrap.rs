@@ -105,8 +105,6 @@ pub enum BootstrapError {
 struct PeerReply {
     node: BrokerId,
     directory_id: Uuid,
-    /// The protocol version of the connection.
-    version: u32,
     answer: BootstrapReply,
 }
 
@@ -293,7 +291,7 @@ impl Bootstrap {
             let version = connection.version;
             peer_frame::write(&mut connection.writer, &[&question.to_bytes(version)]).await.ok()?;
             let answer = BootstrapReply::from_bytes(&connection.reader.next().await.ok()??, version).ok()?;
-            Some(PeerReply { node, directory_id: connection.peer.directory_id, version, answer })
+            Some(PeerReply { node, directory_id: connection.peer.directory_id, answer })
         };
         futures_lite::future::or(asked, late).await
     }

@@ -26,7 +26,6 @@ use super::peers::Peers;
 use crate::limits;
 use crate::node::Node;
 use crate::peer::hello::{HELLO_BYTES_MAX, Purpose};
-use crate::peer::supported::TELLS_STATUS;
 use crate::peer::{Connection, DialError};
 
 /// Maximum number of bytes of a snapshot's image in one frame.
@@ -188,7 +187,7 @@ impl MemberStream {
     }
 
     async fn send_over(self: &Rc<Self>, connection: Connection) {
-        let Connection { mut reader, mut writer, version, .. } = connection;
+        let Connection { mut reader, mut writer, .. } = connection;
         let number = {
             let mut state = self.state.borrow_mut();
             if state.is_closed {
@@ -204,17 +203,17 @@ impl MemberStream {
             while let Ok(Some(_)) = reader.next().await {}
             stream.lose(number);
         });
-        if let Err(error) = self.send_all(number, version, &mut writer).await {
+        if let Err(error) = self.send_all(number, &mut writer).await {
             tracing::info!("metadata: lost the connection to broker {}: {error}", self.member.node_id.0);
         }
         writer.shutdown();
         self.lose(number);
     }
 
-    async fn send_all(&self, number: u64, version: u32, writer: &mut WriteHalf) -> std::io::Result<()> {
+    async fn send_all(&self, number: u64, writer: &mut WriteHalf) -> std::io::Result<()> {
         let mut told = None;
         loop {
-            let is_due = || version >= TELLS_STATUS && told != Some(self.node.status_key());
+            let is_due = || told != Some(self.node.status_key());
             let take = || if is_due() { Some(Next::Status) } else { self.state.borrow_mut().next(number) };
             let next = self.changed.until(take).await;
             match next {

@@ -32,7 +32,6 @@ use crate::limits;
 use crate::node::Node;
 use crate::peer::hello::{Dismissal, Hello, Refusal};
 use crate::peer::status::NodeStatus;
-use crate::peer::supported::TELLS_STATUS;
 
 pub struct Transport {
     node: Rc<Node>,
@@ -282,7 +281,7 @@ impl Transport {
         self.incoming_count.update(|count| count + 1);
         let this = IncomingStream { number: self.incoming_count.get(), process_id: process_id(hello) };
         self.incoming.borrow_mut().insert(raft_id, this);
-        self.node.on_status(raft_id, (hello.supports.newest_version < TELLS_STATUS).then(NodeStatus::default));
+        self.node.on_status(raft_id, None);
         self.outgoing.borrow().get(&raft_id).into_iter().for_each(|stream| stream.on_heard());
         self.incoming_changed.beat();
         let is_outdated = || self.incoming.borrow().get(&raft_id) != Some(&this);

@@ -114,8 +114,6 @@ pub enum MoveError {
     Storage,
     #[error("a replica is copied from its leader, so the partition needs more replicas than min.insync.replicas")]
     TooFewReplicas,
-    #[error("the upgrade of the cluster is not finished")]
-    Level,
 }
 
 /// See [`super::ShardRequest::FreeSpace`].

@@ -4,8 +4,9 @@
 //! [`metadata::request::wire`].
 
 use mesh::message::{AwaitInherited, WriteMarker};
+use metadata::request::wire::OLDEST_VERSION;
 use model::PartitionId;
-use model::share::{FindStarts, LoadProgress, Loaded, ProgressError, Start, Starts, StoreProgress};
+use model::share::{FindStarts, LoadProgress, Loaded, ProgressError, Starts, StoreProgress};
 use model::transaction::{Enlist, EnlistError, Enlisted};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ pub(super) trait Call {
 }
 
 macro_rules! calls {
-    ($($name:ident($call:ty) -> $reply:ty = $serve:ident, since $version:literal;)+) => {
+    ($($name:ident($call:ty) -> $reply:ty = $serve:ident $(, since $version:literal)?;)+) => {
         #[derive(Serialize, Deserialize)]
         pub(super) enum Question {
             $($name($call),)+
@@ -35,7 +36,7 @@ macro_rules! calls {
         impl Question {
             pub(super) fn exists_in(&self, protocol_version: u32) -> bool {
                 match self {
-                    $(Question::$name(_) => protocol_version >= $version,)+
+                    $(Question::$name(_) => protocol_version >= OLDEST_VERSION $(.max($version))?,)+
                 }
             }
         }
@@ -64,12 +65,12 @@ macro_rules! calls {
 
 // A call to a coordinator begins with the coordinator's partition.
 calls! {
-    Enlist((PartitionId, Enlist)) -> Result<Enlisted, EnlistError> = serve_enlist, since 6;
-    WriteMarker(WriteMarker) -> bool = serve_marker, since 6;
-    LoadProgress((PartitionId, LoadProgress)) -> Result<Loaded, ProgressError> = serve_load, since 10;
-    StoreProgress((PartitionId, Vec<StoreProgress>)) -> Option<Stored> = serve_store, since 10;
-    LogOffsets(Vec<PartitionId>) -> LogOffsets = serve_offsets, since 10;
-    FindStarts(FindStarts) -> Starts = serve_share_starts, since 11;
+    Enlist((PartitionId, Enlist)) -> Result<Enlisted, EnlistError> = serve_enlist;
+    WriteMarker(WriteMarker) -> bool = serve_marker;
+    LoadProgress((PartitionId, LoadProgress)) -> Result<Loaded, ProgressError> = serve_load;
+    StoreProgress((PartitionId, Vec<StoreProgress>)) -> Option<Stored> = serve_store;
+    LogOffsets(Vec<PartitionId>) -> LogOffsets = serve_offsets;
+    FindStarts(FindStarts) -> Starts = serve_share_starts;
     AwaitInherited(AwaitInherited) -> Option<i64> = serve_inherited, since 14;
 }
 
@@ -78,9 +79,6 @@ impl Question {
     /// fails then.
     pub(super) fn answer_of_earlier_build(&self) -> Option<Answer> {
         match self {
-            Question::FindStarts(FindStarts(parts)) => {
-                Some(Answer::FindStarts(parts.iter().map(|(id, _)| (*id, Start::Deferred)).collect()))
-            }
             Question::AwaitInherited(_) => Some(Answer::AwaitInherited(Some(0))),
             _ => None,
         }
@@ -106,14 +104,18 @@ mod tests {
         let id = PartitionId { topic_id: TopicId(uuid::Uuid::from_u128(7)), partition: 3 };
         let producer = Producer { id: ProducerId(5), epoch: 1 };
         let enlist = Enlist { transactional_id: "t".into(), producer, partitions: vec![id], is_v2: true };
-        assert_eq!(decode(&encode(&(id, enlist.clone()).into_question(), 8), 8), Ok(Released::Enlist(id, enlist)));
-        assert_eq!(encode(&Answer::WriteMarker(true), 8), [1, 1]);
+        assert_eq!(decode(&encode(&(id, enlist.clone()).into_question(), 13), 13), Ok(Released::Enlist(id, enlist)));
+        assert_eq!(encode(&Answer::WriteMarker(true), 13), [1, 1]);
     }
 
     /// It would close the connection, and so end the calls of transactions too.
     #[test]
     fn an_earlier_build_is_not_sent_a_call_that_it_lacks() {
-        let is_sent = |version| LeaderCalls::encode_question(1, &Question::LogOffsets(Vec::new()), version).is_some();
-        assert_eq!([9, 10].map(is_sent), [false, true]);
+        let partition = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
+        let question = AwaitInherited { partition, leader_epoch: model::LeaderEpoch(0), end_offset: 1 }.into_question();
+        assert_eq!(
+            [13, 14].map(|version| LeaderCalls::encode_question(1, &question, version).is_some()),
+            [false, true]
+        );
     }
 }

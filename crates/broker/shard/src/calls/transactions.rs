@@ -125,11 +125,6 @@ impl Calls {
             transactions.add(now, ticket, &enlist, &names, effects);
         });
         match self.cx.ask_owner(partition, CoordinateTransaction { partition, ask }).await {
-            Ok(Ok(transactions::Response::Enlist(Err(EnlistError::Ending))))
-                if self.cx.image().level() < EnlistError::ENDING_SINCE_LEVEL =>
-            {
-                Err(EnlistError::NotAdded)
-            }
             Ok(Ok(transactions::Response::Enlist(answer))) => answer,
             _ => Err(EnlistError::Unavailable),
         }

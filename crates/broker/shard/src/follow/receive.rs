@@ -58,13 +58,12 @@ pub(super) async fn run(
     followers: &Rc<Followers>,
     stream: &Rc<StreamToLeader>,
     mut reader: PeerFrameReader,
-    version: u32,
 ) -> Result<(), Fault> {
     loop {
         if reader.needs_more() {
             followers.logs.dirs.until_open().await;
         }
-        let Some(body) = reader.next_checked_by(|body| checksum(body, version)).await? else { return Ok(()) };
+        let Some(body) = reader.next_checked_by(checksum).await? else { return Ok(()) };
         if !stream.is_connected() {
             return Ok(());
         }
@@ -183,7 +182,7 @@ impl Followers {
     ) -> Result<(), PartitionFault> {
         let image = self.cx.image();
         let Some(replica) = table.get_mut(id) else { return Ok(()) };
-        let elections = elections(&image, id, self.cx.me).filter(|_| self.cx.expects_restores(&image));
+        let elections = elections(&image, id, self.cx.me).filter(|_| self.cx.expects_restores());
         let clean_since = elections.and_then(|elections| elections.clean_since(replica.log.epochs().latest()));
         let Some(following) = follower_on(&mut replica.role, stream) else { return Ok(()) };
         match following.follower.on_answer(session, answer, replica.log.epochs(), clean_since)? {

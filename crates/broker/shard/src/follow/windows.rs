@@ -1,7 +1,5 @@
 //! Grants the windows of this shard's streams from leaders, as `streams::window_pool` decides.
 
-use metadata::image::Image;
-
 use super::Followers;
 use crate::streams::to_leader::StreamToLeaderKey;
 use crate::streams::window_pool::WindowPool;
@@ -15,12 +13,5 @@ impl Followers {
             streams.iter().find(|stream| stream.key == key).expect("a connected stream is listed").queue_grant(grant);
         }
         self.cx.metrics.granted_windows.set_size(pool.held_bytes());
-    }
-
-    /// The window for a leader of an older build, which knows no grants: an equal share of the pool's size. It is not
-    /// taken from the pool, because it could not be taken back.
-    pub(super) fn fixed_window_bytes(&self, image: &Image) -> u32 {
-        let streams = self.streams.borrow().len().max(image.brokers().len() - 1);
-        u32::try_from(self.cx.memory.replicas / streams.max(1)).unwrap_or(u32::MAX)
     }
 }

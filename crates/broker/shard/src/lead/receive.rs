@@ -6,7 +6,6 @@
 use std::rc::Rc;
 
 use cluster::peer::replica::{BadEntry, Entries, Entry, Message};
-use cluster::peer::supported::TELLS_LOG_START;
 use model::PartitionId;
 use model::replication::{ReplicaAck, ReplicaLogStart, SessionAnswer, SessionRequest, TombstoneOffsets};
 use net::peer_frame::{PeerFrameError, PeerFrameReader};
@@ -161,12 +160,6 @@ impl Leaders {
         match leading.begin_offset(log, request) {
             BeginOffset::Known(begin_offset) => {
                 answer_session_request(leading, log, stream, id, request, begin_offset, effects);
-                if stream.version < TELLS_LOG_START {
-                    // This follower will never report a deletion, so nothing may wait for that.
-                    let SessionRequest { leader_epoch, session, .. } = *request;
-                    let start = ReplicaLogStart { leader_epoch, session, log_start_offset: i64::MAX };
-                    self.on_deleted(table, stream, id, &start, effects);
-                }
             }
             BeginOffset::OnDisk { offset } => {
                 if leading.begin_search(offset) {

@@ -110,7 +110,7 @@ impl Leaders {
         if frame.bytes() == 0 {
             return Ok(None);
         }
-        let header = peer_frame::header_with(frame.bytes(), frame.checksum(stream.version));
+        let header = peer_frame::header_with(frame.bytes(), frame.checksum());
         let pieces: SmallVec<&[u8], 16> = [&header[..]].into_iter().chain(frame.pieces()).collect();
         self.cx.metrics.replicated_out(frame.bytes());
         writer.begin_write(&pieces).map(Some)

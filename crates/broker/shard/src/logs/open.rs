@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use config::topic::TopicConfig;
-use model::{LeaderEpoch, PartitionId, level};
+use model::{LeaderEpoch, PartitionId};
 use replication::offsets::{FlushedEndOffset, HighWatermark, LogEndOffset, LogStartOffset, ReplicaOffsets};
 use storage::checkpoints::Checkpoint;
 use storage::epoch_journal::EpochChange;
@@ -79,10 +79,7 @@ impl Logs {
     fn known_of(&self, dir: &LogDir, id: PartitionId, leader_epoch: LeaderEpoch) -> KnownPoints {
         let image = self.cx.image();
         let is_replicated = image.partition(id).is_some_and(|partition| partition.holders().len() > 1);
-        // A new cluster stays at the first level until all its brokers have run at once. If a gap counted as deleted
-        // meanwhile, this replica could become the leader, and the intact followers would take over its log start.
-        let can_repair = image.level().max(image.created_level()) >= level::REPAIR;
-        let has_donors = is_replicated && can_repair && !self.cx.config.injected.trust_first_segment.is_on();
+        let has_donors = is_replicated && !self.trusts_first_segments;
         KnownPoints { has_donors, ..dir.recovery.known_of(id, leader_epoch) }
     }
 
@@ -100,7 +97,7 @@ impl Logs {
         let is_new = partition.is_new_on(me);
         if !is_new {
             let had_records = known.recovery_point.max(known.high_watermark) > known.log_start_offset;
-            if !had_records || !self.cx.expects_restores(&image) || partition.leader.is_none_or(|leader| leader == me) {
+            if !had_records || !self.cx.expects_restores() || partition.leader.is_none_or(|leader| leader == me) {
                 return Ok(());
             }
             let name = self.cx.name_of(id);

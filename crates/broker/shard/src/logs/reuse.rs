@@ -5,8 +5,6 @@
 
 use std::rc::Rc;
 
-use model::level;
-
 use super::Logs;
 use crate::log_dir::LogDir;
 
@@ -21,7 +19,7 @@ impl Logs {
             if self.cx.is_stopping() {
                 return;
             }
-            dir.reuse.is_allowed.set(!dir.is_filling_up.get() && self.cx.image().level() >= level::REUSE);
+            dir.reuse.is_allowed.set(!dir.is_filling_up.get());
             self.replicas.update(|table, effects| {
                 for replica in table.iter_mut().filter(|it| dir.holds(it) && it.log.has_deleted_bytes()) {
                     dir.reuse.is_wanted.set(true);

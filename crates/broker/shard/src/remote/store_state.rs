@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use metadata::controller::STORE;
 use metadata::image::Image;
-use model::{Monotonic, level};
+use model::Monotonic;
 use tier::{TierError, identity};
 
 use super::Remote;
@@ -28,8 +28,7 @@ const CONFIRMATION_VALID_INTERVALS: u32 = 12;
 pub(super) enum StoreConfirmation {
     #[default]
     Unconfirmed,
-    /// The store had the id `store_id` at the time `at`. The id is 0 while the metadata level is below
-    /// [`level::KNOWN_STORE`], because stores have no ids then.
+    /// The store had the id `store_id` at the time `at`.
     Confirmed { store_id: u64, at: Monotonic },
 }
 
@@ -42,18 +41,12 @@ impl Remote {
         let image = self.cx.image();
         let known = image.store().filter(|known| known.url == url);
         self.check_brokers_share_url(&image, known.map_or(&[], |known| &known.strangers))?;
-        if known.is_none() && image.level() >= level::KNOWN_STORE {
-            return Ok(false);
-        }
-        let store_id = known.map_or(0, |known| known.id);
+        let Some(store_id) = known.map(|known| known.id) else { return Ok(false) };
         if self.was_confirmed_within(store_id, CONFIRMATION_VALID_INTERVALS) {
             return Ok(true);
         }
         let asked_at = self.cx.rt.now();
-        let is_right = match known {
-            Some(_) => identity::is_marked(store, &image).await?,
-            None => Box::pin(identity::is_fit(store, &image)).await?,
-        };
+        let is_right = identity::is_marked(store, &image).await?;
         self.on_store_answered(is_right.then_some(store_id), asked_at);
         if is_right { Ok(true) } else { Err(self.wrong_store_error(&image)) }
     }

@@ -69,7 +69,7 @@ impl Following {
     }
 
     pub(crate) fn tell_leader(&self, id: PartitionId, notice: ReadNotice) {
-        if let Some(stream) = self.stream.as_ref().filter(|stream| stream.hears_of_readers()) {
+        if let Some(stream) = self.stream.as_ref().filter(|stream| stream.is_connected()) {
             stream.queue_read_notice(id, self.follower.session(), notice);
         }
     }
@@ -115,7 +115,7 @@ impl Following {
         let lag_max = Duration::from_millis(cx.config.broker.replica_lag_time_max_ms);
         let keeps_up = || self.behind_since().is_none_or(|since| cx.rt.now().since(since) <= lag_max);
         self.follower.is_following()
-            && self.stream.as_ref().is_some_and(|stream| stream.hears_of_readers())
+            && self.stream.as_ref().is_some_and(|stream| stream.is_connected())
             && image.partition(id).is_some_and(|it| it.isr.contains(me) || it.asynchronous.contains(me) && keeps_up())
     }
 }

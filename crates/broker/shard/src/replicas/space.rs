@@ -84,7 +84,7 @@ impl FullDiskRemedies {
         let table = &mut *self.replicas.table_mut();
         let reaches_leader = |replica: &&mut LocalReplica| match &replica.role {
             Role::Leader(leading) => leading.leader.serves(),
-            Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.hears_of_full_disks()),
+            Role::Follower(following) => following.stream.as_ref().is_some_and(|stream| stream.is_connected()),
         };
         let Some(replica) = table.get_mut(id).filter(reaches_leader) else { return Some(Vec::new()) };
         let high_watermark = replica.role.offsets().high_watermark().0;

@@ -65,10 +65,10 @@ impl SubAssign for InFlight {
     }
 }
 
+/// It is empty until the first grant.
+#[derive(Default)]
 pub(crate) struct SendWindow {
     bytes: usize,
-    /// Whether the follower's protocol version has grants.
-    is_granted: bool,
     /// The latest grant, until the follower is told that it is obeyed.
     unconfirmed_grant: Option<u32>,
     /// The most bytes in flight since the last periodic report.
@@ -78,28 +78,8 @@ pub(crate) struct SendWindow {
 }
 
 impl SendWindow {
-    /// The window of a follower that sends grants. It is empty until the first one.
-    pub(crate) fn granted() -> SendWindow {
-        SendWindow {
-            bytes: 0,
-            is_granted: true,
-            unconfirmed_grant: None,
-            peak_bytes: 0,
-            reported_need_bytes: 0,
-            next_report: Monotonic(0),
-        }
-    }
-
-    /// The window of an older follower, which may have named a size in its hello.
-    pub(crate) fn fixed(bytes: Option<u32>) -> SendWindow {
-        let bytes = bytes.map_or(limits::REPLICA_WINDOW_BYTES_MAX, |bytes| bytes as usize);
-        let bytes = bytes.clamp(limits::REPLICA_SMALL_WINDOW_BYTES, limits::REPLICA_WINDOW_BYTES_MAX);
-        SendWindow { bytes, is_granted: false, ..SendWindow::granted() }
-    }
-
-    /// The size of the window, if the follower has granted it.
     pub(crate) fn granted_bytes(&self) -> usize {
-        if self.is_granted { self.bytes } else { 0 }
+        self.bytes
     }
 
     /// How many more bytes the stream may send. The last batch may exceed them. If that batch is a copy, it takes no room
@@ -157,7 +137,7 @@ impl SendWindow {
         }
         self.reported_need_bytes = need_bytes;
         let matters = need_bytes >= self.bytes.min(limits::REPLICA_SMALL_WINDOW_BYTES);
-        (self.is_granted && matters).then_some(need_bytes)
+        matters.then_some(need_bytes)
     }
 }
 
@@ -170,7 +150,7 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn granted(bytes: usize) -> SendWindow {
-        let mut window = SendWindow::granted();
+        let mut window = SendWindow::default();
         window.on_grant(WindowGrant { number: 1, bytes: bytes as u32 });
         window
     }
@@ -197,14 +177,6 @@ mod tests {
         assert_eq!(in_flight.passing_bytes, 48 << 10);
         assert!(in_flight.lets_pass(8 << 10));
         assert_eq!((window.room(in_flight), window.take_obeyed(in_flight)), (1, Some(1)));
-    }
-
-    #[test]
-    fn an_older_follower_gets_the_window_of_its_hello_and_no_new_entries() {
-        let sizes = [None, Some(0), Some(2 << 20), Some(u32::MAX)].map(|bytes| SendWindow::fixed(bytes).room(new(0)));
-        assert_eq!(sizes, [16 * MIB, MIB / 2, 2 * MIB, 16 * MIB]);
-        let mut window = SendWindow::fixed(None);
-        assert_eq!((window.on_sent(16 * MIB, Monotonic(0)), window.take_obeyed(new(0))), (None, None));
     }
 
     #[test]

@@ -13,7 +13,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use cluster::peer::supported::{TELLS_PRODUCERS, TELLS_TOMBSTONES};
 use futures_lite::future::or;
 use futures_util::FutureExt;
 use model::replication::{Confirmation, ReadNotice, SessionAnswer, TombstoneOffsets, WindowGrant};
@@ -30,7 +29,6 @@ pub(crate) struct StreamToFollower {
     pub(crate) broker: BrokerId,
     /// The broker epoch of the follower's broker, from the stream's hello.
     pub(crate) broker_epoch: BrokerEpoch,
-    pub(crate) version: u32,
     pub(crate) window: RefCell<SendWindow>,
     /// How many chunks of a follower that catches up are on the wire, and not yet waiting for its disk.
     pub(crate) travelling_chunks: usize,
@@ -133,16 +131,13 @@ impl StreamToFollower {
     pub(crate) fn new(
         broker: BrokerId,
         broker_epoch: BrokerEpoch,
-        version: u32,
-        window: SendWindow,
         round_trip: Duration,
         serves_reads: bool,
     ) -> StreamToFollower {
         StreamToFollower {
             broker,
             broker_epoch,
-            version,
-            window: RefCell::new(window),
+            window: RefCell::default(),
             travelling_chunks: mesh::copy_links::travelling_chunks(round_trip),
             serves_reads,
             state: RefCell::default(),
@@ -245,10 +240,10 @@ impl StreamToFollower {
         }
     }
 
-    /// Queues `offsets` for the partition's follower, if it has a session and its protocol version knows them.
+    /// Queues `offsets` for the partition's follower, if it has a session.
     pub(crate) fn queue_tombstones(&self, id: PartitionId, offsets: TombstoneOffsets) {
         let state = &mut *self.state.borrow_mut();
-        if let Some(progress) = state.open.get(&id).filter(|_| self.version >= TELLS_TOMBSTONES) {
+        if let Some(progress) = state.open.get(&id) {
             state.notices.push_back((id, Notice::Tombstones(progress.cursor.session, offsets)));
             self.wake_sender.notify();
         }
@@ -267,7 +262,7 @@ impl StreamToFollower {
         state.remove_partition(id);
         state.notices.push_back((id, Notice::Answer(session, answer)));
         if let Some(cursor) = begin {
-            if cursor.next_offset > 0 && self.version >= TELLS_PRODUCERS {
+            if cursor.next_offset > 0 {
                 state.notices.push_back((id, Notice::Producers(cursor)));
             }
             // The follower must get the high watermark, even if there is nothing else to send.

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use cluster::peer::replica::Remedy;
-use cluster::peer::supported::{TELLS_FULL, TELLS_LOG_START, TELLS_READS};
 use model::replication::{ReadNotice, ReplicaLogStart, WindowGrant};
 use model::{BrokerEpoch, BrokerId, Monotonic, PartitionId};
 use runtime::local::Notify;
@@ -35,7 +34,6 @@ pub(crate) struct StreamToLeader {
     pub(crate) key: StreamToLeaderKey,
     state: RefCell<State>,
     is_connected: Cell<bool>,
-    version: Cell<u32>,
     /// Until this time, the leader is suspected to be down.
     pub(crate) suspected_until: Cell<Option<Monotonic>>,
     /// When batches of any partition last arrived.
@@ -83,7 +81,6 @@ impl StreamToLeader {
             key,
             state: RefCell::default(),
             is_connected: Cell::new(false),
-            version: Cell::new(0),
             suspected_until: Cell::new(None),
             delivered_at: Cell::new(None),
             begun_with: Cell::new([None, None]),
@@ -160,30 +157,18 @@ impl StreamToLeader {
         self.wake_sender.notify();
     }
 
-    /// Queues a message that tells the partition's leader the follower's log start offset, if the connection's protocol
-    /// version supports this message.
+    /// Queues a message that tells the partition's leader the follower's log start offset.
     pub(crate) fn queue_log_start(&self, id: PartitionId, start: ReplicaLogStart) {
-        if self.version.get() >= TELLS_LOG_START {
-            self.state.borrow_mut().outbox.deleted.push((id, start));
-            self.wake_sender.notify();
-        }
+        self.state.borrow_mut().outbox.deleted.push((id, start));
+        self.wake_sender.notify();
     }
 
     /// Tells the partition's leader that the follower's disk is at its limit.
     pub(crate) fn queue_full(&self, id: PartitionId, remedy: Remedy) {
-        if self.hears_of_full_disks() {
+        if self.is_connected() {
             self.state.borrow_mut().outbox.full.insert((id, remedy == Remedy::Refuse), remedy);
             self.wake_sender.notify();
         }
-    }
-
-    pub(crate) fn hears_of_full_disks(&self) -> bool {
-        self.is_connected() && self.version.get() >= TELLS_FULL
-    }
-
-    /// Whether the leader's build knows of consumers that read from followers.
-    pub(crate) fn hears_of_readers(&self) -> bool {
-        self.is_connected() && self.version.get() >= TELLS_READS
     }
 
     pub(crate) fn queue_read_notice(&self, id: PartitionId, session: u32, notice: ReadNotice) {
@@ -211,9 +196,8 @@ impl StreamToLeader {
     }
 
     /// The stream is connected: requests a session for every partition.
-    pub(crate) fn on_connected(&self, version: u32) {
+    pub(crate) fn on_connected(&self) {
         self.is_connected.set(true);
-        self.version.set(version);
         self.suspected_until.set(None);
         let state = &mut *self.state.borrow_mut();
         state.outbox.grant = None;

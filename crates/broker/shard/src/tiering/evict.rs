@@ -76,7 +76,7 @@ impl Job<'_> {
                 local_start = self.evict_below.min(evictable.end);
             }
         }
-        let Ok(flaws) = self.state(|it| if self.is_current() { it.flaws.summary() } else { Vec::new() }) else {
+        let Ok(flaws) = self.state(|it| it.flaws.summary()) else {
             return;
         };
         let change = |tier: &Tier| {
@@ -93,7 +93,7 @@ impl Job<'_> {
     fn evicted(&self, tier: Tier, offset: i64) -> Tier {
         match offset.min(tier.end_offset) {
             offset if offset > tier.local_start_offset => {
-                let evicted_ms = self.is_current().then(|| retain::evicted_ms(&tier, &self.log, offset));
+                let evicted_ms = Some(retain::evicted_ms(&tier, &self.log, offset));
                 Tier { local_start_offset: offset, evicted_ms, ..tier }
             }
             _ => tier,

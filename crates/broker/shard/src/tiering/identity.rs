@@ -9,7 +9,6 @@
 
 use metadata::image::{Image, KnownStore};
 use metadata::request::SetStore;
-use model::level;
 use tier::{TierError, identity};
 
 use super::Tiering;
@@ -24,7 +23,7 @@ impl Tiering {
         let remote = &self.replicas.remote;
         let image = self.cx.image();
         let now = self.cx.rt.now();
-        if image.level() < level::KNOWN_STORE || !image.may_use_store() {
+        if !image.may_use_store() {
             return Ok(());
         }
         let is_confirmed = image.store().is_some_and(|known| {

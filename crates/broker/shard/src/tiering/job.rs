@@ -9,7 +9,7 @@ use std::time::Duration;
 use mesh::message::Isolation;
 use metadata::image::Tier;
 use metrics::PartitionMetrics;
-use model::{BrokerId, LeaderEpoch, PartitionId, TopicId, level};
+use model::{BrokerId, LeaderEpoch, PartitionId, TopicId};
 use storage::log::{ClosedSegment, Outline, ReadError};
 use tier::retain::{self, Limits};
 use tier::{Attempt, Folder, FolderOwners, Remover, TierError};
@@ -156,11 +156,6 @@ impl<'a> Job<'a> {
     /// The first offset that the replicas are sure to have.
     pub(super) fn local_start_offset(&self) -> i64 {
         self.log_start_offset.max(self.tier.local_start_offset)
-    }
-
-    /// Whether all brokers know what [`level::KNOWN_STORE`] adds.
-    pub(super) fn is_current(&self) -> bool {
-        self.tiering.cx.view.borrow_image().level() >= level::KNOWN_STORE
     }
 
     fn is_due(&self, step: TierStep) -> bool {

@@ -26,11 +26,10 @@ impl Job<'_> {
         let origin = Origin::of_next_manifest(&cx.image(), self.id, base, &manifest);
         manifest.origin =
             origin.map(|it| Origin { written_ms: cx.wall_ms(), has_adopted: self.deletes_inherited, ..it });
-        let forks = manifest.origin.as_ref().filter(|_| self.is_current()).map(Origin::forks).unwrap_or_default();
+        let forks = manifest.origin.as_ref().map(Origin::forks).unwrap_or_default();
         let start_offset = manifest.start_offset;
         let end_offset = manifest.entries.last().map_or(base.end_offset, |last| last.end_offset);
-        let layout =
-            Layout { page_entries: self.remote.page_entries(), is_current: self.is_current(), packs_all: is_mended };
+        let layout = Layout { page_entries: self.remote.page_entries(), is_current: true, packs_all: is_mended };
         let stored = self.persist(step, || folder.write_manifest(attempt, manifest.clone(), layout)).await?;
         self.commit(|tier, replica| {
             // Commit even if retention has emptied the tier meanwhile. Otherwise the uploads of a log that is at its

@@ -21,8 +21,7 @@ impl Job<'_> {
         let is_long = self.with_sweep(&self.tier, async |sweep| {
             // Write the manifest's head (an empty object that is named after it) again, because the head may be
             // missing: earlier builds wrote none, and the store may have lost it.
-            if let Some(name) = Name::of(&self.tier).filter(|it| it.attempt.owner == self.owner() && self.is_current())
-            {
+            if let Some(name) = Name::of(&self.tier).filter(|it| it.attempt.owner == self.owner()) {
                 // Go on even if the write fails: a full store refuses all writes until this sweep has removed
                 // something.
                 _ = sweep.folder.write_head(name).await;

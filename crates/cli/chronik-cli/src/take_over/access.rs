@@ -13,7 +13,6 @@ use std::collections::BTreeSet;
 use auth::acl::{Acl, Pattern, Permission, ResourceType};
 use kafka_client::cluster::Cluster;
 use metadata::limits::ACLS_MAX;
-use model::level;
 use operator::Failure;
 use serde::Serialize;
 use units::count;
@@ -100,7 +99,6 @@ impl Access {
         let has_subnets = theirs.iter().any(Acl::has_subnet);
         let knows_subnets = |it: &mut Cluster| it.persist(|it| Ok(has_subnets && acl::knows_subnets(&mut it.any)?));
         let kafka_knows_subnets = knows_subnets(kafka).map_err(in_kafka)?;
-        let level = if knows_subnets(here)? { level::SUBNETS } else { level::IMPORTS };
         let theirs = BTreeSet::from_iter(theirs.into_iter().map(|acl| {
             let is_here = ours.contains(&acl);
             let (copy, remark) = hosts::copy(acl, kafka_knows_subnets, is_here);
@@ -108,7 +106,7 @@ impl Access {
             copy
         }));
         let waiting = Vec::from_iter(pairs.iter().filter(|pair| !pair.is_promoted()).map(|pair| &*pair.name));
-        let admitted = self.admit(Listed { known: theirs.clone(), unknown }, &ours, level, &waiting);
+        let admitted = self.admit(Listed { known: theirs.clone(), unknown }, &ours, &waiting);
         self.acls = &admitted - &ours;
         let mut extra = Vec::from_iter(ours.difference(&theirs).filter(|acl| !acl.is_void()).cloned());
         extra.retain(|it| !theirs.iter().any(|acl| narrowed(acl, &it.name).as_ref() == Some(it)));

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use extensions::LOAD_TAG;
 use extensions::load::{Answer, Busiest, Question, ROWS_MAX, Selection};
-use extensions::{DELETED_TAG, LOAD_TAG};
 use kafka_client::wire::address;
 use kafka_client::{Client, check, requests};
 use kafka_protocol::messages::DescribeClusterRequest;
@@ -126,11 +126,7 @@ fn ask_for_busiest(id: i32, client: Option<&mut Client>, selection: Selection) -
     let client = client.ok_or_else(|| "it lacks the listener that this command uses".to_owned())?;
     let question = Question { busiest: Some(selection), ..Question::default() };
     let Some(json) = call_extension(client, LOAD_TAG, serde_json::to_vec(&question).expect("it is plain data"))? else {
-        let reason = match call_extension(client, DELETED_TAG, Vec::new())? {
-            Some(_) => "it runs an earlier build of Chronik: upgrade it first",
-            None => "it is Apache Kafka, or another broker that does not report its load",
-        };
-        return Err(reason.to_owned().into());
+        return Err("it is Apache Kafka, or another broker that does not report its load".to_owned().into());
     };
     let answer: Answer = serde_json::from_slice(&json).map_err(|error| format!("cannot read its answer: {error}"))?;
     if answer.broker != id {

@@ -42,7 +42,6 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let client = &mut args.common.client();
     let survey = Survey::take(client)?;
     let (voters, stored) = (survey.voters(client)?, survey.stored(client, |_| true));
-    // An earlier build has no balancer.
     let balance = survey.controller.and_then(|_| survey::balance(client).ok());
     let row = |broker: &Broker| {
         let (id, stored) = (broker.id, stored.get(&broker.id));

@@ -28,7 +28,6 @@ use offsets::{Lowered, Offsets};
 use writes::Writes;
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("yes", |flag| flag.alias("confirm")))]
 pub struct Args {
     /// The site that is lost
     #[arg(long, value_name = "SITE")]

@@ -31,7 +31,6 @@ pub enum ConfigOwner {
     /// The defaults for all brokers: they apply where a broker has no config of its own.
     #[prost(bool, tag = "3")]
     AllBrokers(bool),
-    /// From [`model::level::CONSUMER_GROUPS`] on.
     #[prost(string, tag = "5")]
     Group(String),
 }

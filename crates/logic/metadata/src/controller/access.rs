@@ -1,27 +1,22 @@
 //! What the decisions about users' credentials, ACLs and client quotas have in common.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: nothing is written below [`level::SECURITY`], because earlier builds would drop it from their
-//! snapshots. No error shows a credential.
+//! *Invariants*: no error shows a credential.
 //! *Why* a success without effect still proposes a change: a controller that was replaced without knowing it could
 //! otherwise confirm that no ACL matches a filter, while its successor has created one.
 //! *Not here*: whether the client may ask. The broker that received the request has checked that.
-//!
-//! A new cluster can store users and ACLs once all its brokers have started.
 
-use model::level;
 use serde::{Deserialize, Serialize};
 
 use super::Decision;
 use crate::change::{Action, Change, ChangeAccess};
-use crate::image::Image;
 use crate::limits::{ACCESS_ITEMS_PER_REQUEST_MAX, ACCESS_NAME_BYTES_MAX};
 
 mod acls;
 mod credentials;
 mod quotas;
 
-pub(super) use acls::void_ignored_permissions;
+pub(super) use acls::void_subnet_permissions;
 pub use acls::{check_acl, create_acls, delete_acls};
 pub use credentials::{CredentialAlteration, alter_credentials};
 pub use quotas::{QuotaAlteration, alter_quotas};
@@ -32,12 +27,9 @@ const RECORDS_PER_CHANGE_MAX: usize = 2_000;
 /// Why a credential, an ACL or a quota is not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AccessError {
-    #[error(
-        "Users, ACLs and quotas cannot be stored until the cluster's metadata level is {}: upgrade every broker, see \
-         docs/operate/brokers.md#upgrading.",
-        level::SECURITY
-    )]
-    LevelTooLow,
+    /// Keeps the numbers that the variants after it have on the wire.
+    #[error("unused")]
+    Retired,
     #[error("{0}")]
     InvalidRequest(String),
     #[error("{0}")]
@@ -52,18 +44,17 @@ pub enum AccessError {
 
 /// Decides on each item of a request. `decide_item` adds the item's records only if it succeeds.
 fn decide_each<I, T, R: Clone>(
-    image: &Image,
     items: &[I],
     mut decide_item: impl FnMut(&I, &mut Vec<R>) -> Result<T, AccessError>,
     change_of: fn(Vec<R>) -> ChangeAccess,
 ) -> Decision<Vec<Result<T, AccessError>>> {
     let mut records = Vec::new();
-    let decide = |item| match image.level() {
-        ..level::SECURITY => Err(AccessError::LevelTooLow),
-        _ if items.len() > ACCESS_ITEMS_PER_REQUEST_MAX => Err(AccessError::OverLimit(format!(
-            "A request may have at most {ACCESS_ITEMS_PER_REQUEST_MAX} items: send several."
-        ))),
-        _ => decide_item(item, &mut records),
+    let decide = |item| {
+        if items.len() > ACCESS_ITEMS_PER_REQUEST_MAX {
+            let why = format!("A request may have at most {ACCESS_ITEMS_PER_REQUEST_MAX} items: send several.");
+            return Err(AccessError::OverLimit(why));
+        }
+        decide_item(item, &mut records)
     };
     let outcome: Vec<_> = items.iter().map(decide).collect();
     let change = |records: &[R]| Change::new(Action::ChangeAccess(change_of(records.to_vec())));

@@ -27,7 +27,7 @@ mod sites;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{BrokerId, Monotonic, level};
+use model::{BrokerId, Monotonic};
 
 use super::succession::{self, Policy};
 use super::{ConfigAlteration, Rules, Standings, elections, reassign};
@@ -91,7 +91,7 @@ impl Balancer {
             self.absent_since.entry(broker.id).or_insert(now);
         }
         let have_reported = image.live_brokers().all(|broker| self.loads.has_reported(broker.id));
-        if image.level() < level::BALANCE || (!have_reported && now.since(self.began) < rules.session) {
+        if !have_reported && now.since(self.began) < rules.session {
             return None;
         }
         let circumstances = self.circumstances(image, rules, standings, now);

@@ -27,7 +27,6 @@ pub struct BrokerRegistration {
     pub peer: Option<PeerAddress>,
     pub shards: u32,
     /// Whether the data directory is a copy, which may lack records that the broker has acknowledged.
-    #[serde(with = "Since::<7>")]
     pub is_copy: bool,
 }
 
@@ -71,7 +70,7 @@ pub fn register_broker(
         rack,
         peer,
         shards,
-        default_stride: placement::stride(image, image.voters().len()),
+        default_stride: placement::stride(image.voters().len()),
         fenced: !is_alone,
         leaving: None,
     });

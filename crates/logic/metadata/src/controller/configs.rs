@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use extensions::import;
-use model::{BrokerId, level};
+use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::names::{CONSUMER_OFFSETS, TRANSACTION_STATE};
@@ -17,21 +17,7 @@ use super::transactions_topic::FIXED;
 use super::{CLUSTER_WIDE, ConfigCheck, Decision, Rules, duplicates};
 use super::{drain, group_configs, tier_configs};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, PartitionChange, Reason, SetConfigs};
-use crate::image::{ACTIVE_SITE, Configs, DEMOTED, Image, PLACEMENT, Placement};
-
-/// The broker settings that clients may change from [`level::CONNECTION_LIMITS`] on.
-pub const CONNECTION_LIMITS: [&str; 3] =
-    ["max.connection.creation.rate", "max.connections.per.ip", "max.connections.per.ip.overrides"];
-
-/// The metadata level from which every broker applies a change of this setting.
-fn changeable_since(name: &str) -> u32 {
-    match name {
-        "replica.lag.slow.ms" => level::SLOW_FOLLOWERS,
-        DEMOTED => level::DEMOTION,
-        _ if CONNECTION_LIMITS.contains(&name) => level::CONNECTION_LIMITS,
-        _ => level::FIRST,
-    }
-}
+use crate::image::{ACTIVE_SITE, Configs, Image, PLACEMENT, Placement};
 
 /// The topic, broker or group whose configs a client changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,7 +25,7 @@ pub enum ConfigTarget {
     Topic(String),
     Broker(BrokerId),
     AllBrokers,
-    /// A group, by id. Brokers send this only from [`level::CONSUMER_GROUPS`] on.
+    /// A group, by id.
     Group(String),
 }
 
@@ -122,16 +108,12 @@ fn partitions_under(image: &Image, changes: &[ConfigChange], rules: &Rules) -> V
         .collect()
 }
 
-/// Refuses a change of one of the [`CLUSTER_WIDE`] settings that would not reach every broker.
-fn check_reach(image: &Image, target: &ConfigTarget, name: &str) -> Result<(), AlterConfigsError> {
-    let why = match target {
-        ConfigTarget::Broker(_) => "for one broker: set it for all (--entity-default), or for a topic".to_owned(),
-        ConfigTarget::AllBrokers if image.level() < level::DEFAULTS => {
-            format!("for all brokers until the cluster's metadata level is {}", level::DEFAULTS)
-        }
-        ConfigTarget::AllBrokers | ConfigTarget::Topic(_) | ConfigTarget::Group(_) => return Ok(()),
-    };
-    Err(AlterConfigsError::InvalidConfig(format!("{name} cannot be set {why}")))
+fn check_reach(target: &ConfigTarget, name: &str) -> Result<(), AlterConfigsError> {
+    if !matches!(target, ConfigTarget::Broker(_)) {
+        return Ok(());
+    }
+    let why = format!("{name} cannot be set for one broker: set it for all (--entity-default), or for a topic");
+    Err(AlterConfigsError::InvalidConfig(why))
 }
 
 /// Refuses new values that the brokers' sites cannot meet.
@@ -170,11 +152,7 @@ fn alter(
     };
     let mut configs = results(&request.operations, present, check, rules)?;
     let mut cluster_wide = configs.keys().filter(|name| CLUSTER_WIDE.contains(&name.as_str()));
-    cluster_wide.try_for_each(|name| check_reach(image, &request.target, name))?;
-    if let Some(name) = configs.keys().find(|name| image.level() < changeable_since(name)) {
-        let text = format!("{name} cannot be changed until the upgrade of the cluster is complete");
-        return Err(AlterConfigsError::InvalidConfig(text));
-    }
+    cluster_wide.try_for_each(|name| check_reach(&request.target, name))?;
     if configs.get(import::SOURCE).is_some_and(Option::is_some) {
         let text = format!("{} can be set only when a topic is created.", import::SOURCE);
         return Err(AlterConfigsError::InvalidConfig(text));
@@ -203,7 +181,7 @@ fn alter(
     let mut together = present.clone();
     change.apply_to(&mut together);
     let checked = match &request.target {
-        ConfigTarget::Topic(name) => (rules.check_topic_configs)(&together, image.level())
+        ConfigTarget::Topic(name) => (rules.check_topic_configs)(&together)
             .and_then(|()| tier_configs::check_topic(image, name, present, &together)),
         ConfigTarget::AllBrokers => tier_configs::check_defaults(image, present, &together),
         ConfigTarget::Broker(_) | ConfigTarget::Group(_) => Ok(()),
@@ -224,7 +202,7 @@ fn alter_group(
     let change = ConfigChange { owner: Some(ConfigOwner::Group(id.to_owned())), configs };
     change.apply_to(&mut together);
     if !together.is_empty() {
-        rules.group_bounds.check(&together, image.level()).map_err(AlterConfigsError::InvalidConfig)?;
+        rules.group_bounds.check(&together).map_err(AlterConfigsError::InvalidConfig)?;
         group_configs::admit(image, id, groups_added).map_err(AlterConfigsError::InvalidRequest)?;
     }
     Ok(change)

@@ -5,7 +5,7 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: replicas stop being eligible to lead before a lower minimum lets the high watermark pass them.
 
-use model::{BrokerEpoch, BrokerId, ReplicationDefaults, level};
+use model::{BrokerEpoch, BrokerId, ReplicationDefaults};
 
 use super::balancer::{ABSENCE, COPIES, MODE};
 use super::brokers::incarnation;
@@ -56,7 +56,7 @@ pub fn declare_defaults(
     if let Err(error) = incarnation(image, broker, epoch) {
         return Decision::nothing(Err(error));
     }
-    if image.level() < level::DEFAULTS || image.defaults_of(broker) == Some(defaults) {
+    if image.defaults_of(broker) == Some(defaults) {
         return Decision::nothing(Ok(()));
     }
     let declare = Change::new(Action::DeclareDefaults(DeclareDefaults::of(broker, defaults)));
@@ -75,9 +75,7 @@ pub fn declare_settings(
 ) -> Decision<Result<(), IncarnationError>> {
     match incarnation(image, broker, epoch) {
         Err(error) => Decision::nothing(Err(error)),
-        Ok(_) if image.level() < level::DELETING_SETTINGS || image.declared_settings(broker) == Some(settings) => {
-            Decision::nothing(Ok(()))
-        }
+        Ok(_) if image.declared_settings(broker) == Some(settings) => Decision::nothing(Ok(())),
         Ok(_) => Decision::propose(
             Ok(()),
             Action::DeclareSettings(DeclareSettings { broker: broker.0, settings: settings.clone() }),
@@ -89,8 +87,7 @@ impl Rules {
     /// These rules, with the cluster's defaults in place of this broker's once the image has them.
     pub fn under(&self, image: &Image) -> Rules {
         let changed = image.broker_configs(None).map(|configs| ElectionConfigs::of(configs)).unwrap_or_default();
-        let asks_replicas = image.level() >= level::LONGEST_LOG && !self.injected.elect_without_asking.is_on();
-        let rules = Rules { changed, asks_replicas, ..*self };
+        let rules = Rules { changed, ..*self };
         let Some(defaults) = image.replication_defaults() else { return rules };
         Rules {
             replication_factor_default: defaults.replication_factor,

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{BrokerId, Id, TopicId, level};
+use model::{BrokerId, Id, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
@@ -63,9 +63,7 @@ pub fn delete_topics(image: &Image, requests: &[TopicRef]) -> Decision<DeleteTop
 /// Deletes topics so that they can be undeleted.
 pub fn hide_topics(image: &Image, requests: &[TopicRef], at_ms: i64) -> Decision<DeleteTopicsOutcome> {
     let (outcome, ids) = choose(image, requests);
-    let can_return = |id: &TopicId| {
-        image.level() >= level::UNDELETE && image.topic(*id).is_some_and(|topic| !is_internal_topic(&topic.name))
-    };
+    let can_return = |id: &TopicId| image.topic(*id).is_some_and(|topic| !is_internal_topic(&topic.name));
     let (hidden, gone): (Vec<TopicId>, Vec<TopicId>) = ids.into_iter().partition(can_return);
     let ids: Vec<Id> = hidden.into_iter().map(Into::into).collect();
     let hide = (!ids.is_empty()).then(|| Change::new(Action::HideTopics(HideTopics { ids, at_ms })));
@@ -100,13 +98,11 @@ pub fn undelete_topic(
     if let Err(refusal) = check_name(image, name, &mut BTreeSet::new()) {
         return Decision::nothing(Err(refusal));
     }
-    let has_level = image.level() >= level::SUCCESSORS;
-    let alias =
-        (has_level && *topic.name != *name && !rules.injected.undelete_with_old_id.is_on()).then(|| fresh_id.into());
+    let alias = (*topic.name != *name && !rules.injected.undelete_with_old_id.is_on()).then(|| fresh_id.into());
     if alias.is_some() && topic.listing.aliases.len() >= ALIASES_MAX {
         return refuse(format!("The topic has changed its name {ALIASES_MAX} times: undelete it as '{}'.", topic.name));
     }
-    let epoch_floor = has_level.then(|| image.epoch_floor(name));
+    let epoch_floor = Some(image.epoch_floor(name));
     let undelete = UndeleteTopic { id: topic.id.into(), name: name.to_owned(), alias, epoch_floor };
     Decision::propose(Ok(()), Action::UndeleteTopic(undelete))
 }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{BrokerId, ReplicationDefaults, level};
+use model::{BrokerId, ReplicationDefaults};
 
 use super::offsets_topic;
 use crate::change::{ConfigChange, ConfigOwner};
@@ -31,9 +31,6 @@ pub(super) fn check(image: &Image, change: &ConfigChange, begun: &mut Vec<Broker
 }
 
 fn obstacles(image: &Image, broker: BrokerId, begun: &[BrokerId]) -> Vec<String> {
-    if image.level() < level::BALANCE {
-        return vec![format!("replicas cannot move until the metadata level is {}", level::BALANCE)];
-    }
     let stays = |id: &BrokerId| *id != broker && !begun.contains(id) && !image.is_draining(*id);
     let staying: Vec<BrokerId> = image.brokers().keys().copied().filter(stays).collect();
     if staying.is_empty() {

@@ -73,7 +73,10 @@ pub fn elect_leaders(
     let mut elect_one = |topic: &Topic, partition: i32, before: &Partition| {
         let (id, policy) = (PartitionId { topic_id: topic.id, partition }, Policy::of(&topic.configs, rules));
         let policy = if election == Election::Unclean { policy.unclean() } else { policy };
-        let (after, result) = match election != Election::Preferred && before.leader.is_none() && rules.asks_replicas {
+        let (after, result) = match election != Election::Preferred
+            && before.leader.is_none()
+            && !rules.injected.elect_without_asking.is_on()
+        {
             true => unclean::elect(image, (id, before), (election, policy), &reports),
             false => match elect(image, before, election, policy) {
                 Ok(after) => (Some(after), Ok(())),

@@ -3,7 +3,6 @@
 //! *Which core*: any. Pure.
 //! *Why* they do not end with their group: as in Kafka, they may be set before it exists, and apply when it returns.
 
-use model::level;
 use model::share::{FirstOffset, ShareConfig};
 
 use crate::image::{Configs, Image};
@@ -121,13 +120,9 @@ impl GroupBounds {
     }
 
     /// Checks all configs of a group together.
-    pub(super) fn check(&self, configs: &Configs, level: u32) -> Result<(), String> {
+    pub(super) fn check(&self, configs: &Configs) -> Result<(), String> {
         for (name, value) in configs {
             self.check_one(name, value)?;
-            // An earlier release knows only these two.
-            if ![SESSION_TIMEOUT, HEARTBEAT_INTERVAL].contains(&&**name) && level < level::SHARE_GROUPS {
-                return Err(format!("{name} is refused until the upgrade of the cluster is complete."));
-            }
         }
         for (interval, timeout) in HEARTBEATS {
             let [heartbeat, session] = [interval, timeout].map(|name| self.in_force(name, Some(configs)));
@@ -216,9 +211,6 @@ pub(super) fn admit(image: &Image, group_id: &str, added: &mut usize) -> Result<
     if image.group_configs(group_id).is_some() {
         return Ok(());
     }
-    if image.level() < level::CONSUMER_GROUPS {
-        return Err("Configs of groups are refused until the upgrade of the cluster is complete.".to_owned());
-    }
     if !(1..=CONFIGURED_GROUP_ID_BYTES_MAX).contains(&group_id.len()) {
         return Err(format!("The id of a group with configs must have 1 to {CONFIGURED_GROUP_ID_BYTES_MAX} bytes."));
     }
@@ -234,7 +226,7 @@ pub(super) fn admit(image: &Image, group_id: &str, added: &mut usize) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, SetConfigs, SetFeature};
+    use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, SetConfigs};
 
     const LONG: Bounded = Bounded { min: 10, default: 45, max: 60 };
     const SHORT: Bounded = Bounded { min: 5, default: 5, max: 15 };
@@ -254,10 +246,7 @@ mod tests {
     #[test]
     fn values_must_lie_within_the_bounds_and_fit_each_other() {
         let check = |configs: &[(&str, &str)]| {
-            BOUNDS.check(
-                &configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
-                level::NEWEST,
-            )
+            BOUNDS.check(&configs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect())
         };
         assert_eq!(check(&[(SESSION_TIMEOUT, " 60 "), (HEARTBEAT_INTERVAL, "15")]), Ok(()));
         for value in ["9", "61", "", "1e1", &format!("{:70}", 50)] {
@@ -274,9 +263,7 @@ mod tests {
     #[test]
     fn a_share_group_begins_at_an_end_or_at_an_age() {
         let configs = |value: &str| Configs::from_iter([(OFFSET_RESET.name.to_owned(), value.to_owned())]);
-        let read = |value| {
-            BOUNDS.check(&configs(value), level::NEWEST).map(|()| BOUNDS.share(Some(&configs(value))).first_offset)
-        };
+        let read = |value| BOUNDS.check(&configs(value)).map(|()| BOUNDS.share(Some(&configs(value))).first_offset);
         assert_eq!(["latest", " earliest"].map(read), [Ok(FirstOffset::Latest), Ok(FirstOffset::Earliest)]);
         assert_eq!(read("by_duration:P1DT2H3M4.5S"), Ok(FirstOffset::Age { ms: 93_784_500 }));
         assert_eq!(read("by_duration:+pt0,5s"), Ok(FirstOffset::Age { ms: 500 }));
@@ -284,15 +271,11 @@ mod tests {
         for age in ["P", "P1M", "PT-1S", "1h", "PT1", "PT1.5H", "P1DT", "PT1e3S"] {
             assert_eq!(age_ms(&format!("by_duration:{age}")), None, "{age}");
         }
-        assert!(BOUNDS.check(&configs("latest"), level::SHARE_GROUPS - 1).unwrap_err().contains("upgrade"));
     }
 
     #[test]
-    fn the_metadata_holds_configs_from_their_level_on_and_up_to_a_limit() {
-        let image = Image::empty("c", []);
-        assert!(admit(&image, "g", &mut 0).unwrap_err().contains("upgrade"));
-        let raise = SetFeature { name: level::FEATURE.into(), level: level::CONSUMER_GROUPS };
-        let image = set(&apply(&image, Action::SetFeature(raise)), 1..CONFIGURED_GROUPS_MAX, Some("50"));
+    fn the_metadata_holds_configs_up_to_a_limit() {
+        let image = set(&Image::empty("c", []), 1..CONFIGURED_GROUPS_MAX, Some("50"));
         assert!(Image::from_bytes(&image.to_bytes()).unwrap() == image);
         assert!(admit(&image, "", &mut 0).is_err());
         let mut added = 0;

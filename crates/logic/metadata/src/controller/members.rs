@@ -16,7 +16,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{BrokerId, level};
+use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::seats::{SEATS_MIN, vacate};
@@ -55,9 +55,9 @@ pub enum MembersError {
     /// The controller hands its role over. The next one can grant the request.
     #[error("broker {} is the controller, and hands that role over first", .0.0)]
     IsController(BrokerId),
-    #[error("the metadata is at level {0}, and brokers join and leave from level {min} on: finish the upgrade first",
-        min = level::MEMBERS)]
-    Level(u32),
+    /// Keeps the numbers that the variants after it have on the wire.
+    #[error("unused")]
+    Retired,
     #[error("{0}")]
     Refused(String),
     #[error("broker {} is not in this cluster, or has another directory id", .0.0)]
@@ -108,7 +108,6 @@ fn try_join(
     if let Some(voter) = image.voter(node).filter(|voter| voter.directory_id.is_none()) {
         return Ok(voters::bind_voter(image, node, directory_id).map(|_| Ok(voter.raft_id)));
     }
-    check_level(image)?;
     if broker.is_some_and(|broker| !broker.fenced) {
         return Err(MembersError::Later(format!("the earlier broker {} is not fenced yet", node.0)));
     }
@@ -199,7 +198,6 @@ fn try_unregister(
     if member.is_none() && !is_registered {
         return Err(MembersError::NoMember(node));
     }
-    check_level(image)?;
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
     let replicas = partitions.filter(|partition| partition.replicas.contains(&node)).count();
     if replicas > 0 {
@@ -244,14 +242,10 @@ fn step_out(
 /// It is not.
 pub fn check_member(image: &Image, registration: &BrokerRegistration) -> Result<(), RegisterBrokerError> {
     let is_it = |member: &Member| member.directory_id.is_none_or(|known| known == registration.directory_id);
-    if image.level() < level::MEMBERS || image.member_on(registration.broker).is_some_and(is_it) {
+    if image.member_on(registration.broker).is_some_and(is_it) {
         return Ok(());
     }
     Err(RegisterBrokerError::Invalid(format!("broker {} was removed or replaced", registration.broker.0)))
-}
-
-pub(super) fn check_level(image: &Image) -> Result<(), MembersError> {
-    if image.level() >= level::MEMBERS { Ok(()) } else { Err(MembersError::Level(image.level())) }
 }
 
 pub(super) fn change(step: MemberStep, member: &Member, seats: &BTreeSet<BrokerId>) -> Change {

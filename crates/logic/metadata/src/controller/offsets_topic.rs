@@ -3,7 +3,7 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: it is compacted, and nothing else deletes its records: retention would delete offsets that are still
 //! needed. Its cleanup policy distinguishes it from an ordinary topic of the same name, so clients cannot change that
-//! config. Below [`level::COMPACTED_OFFSETS`] the policy is empty, because older brokers would set it back to that.
+//! config. Below level 6 the policy was empty.
 //! *Why* there may be an ordinary topic of this name: the first release had no consumer groups, and created any topic
 //! that a client named. That topic is renamed, not deleted, because it may hold users' records. The directories of its
 //! partitions keep their names, so that no broker has to move files; the directories of the new topic get other names.
@@ -20,7 +20,7 @@
 
 use std::sync::Arc;
 
-use model::{TopicId, level};
+use model::TopicId;
 use serde::{Deserialize, Serialize};
 
 use super::names::CONSUMER_OFFSETS;
@@ -33,6 +33,7 @@ use crate::change::{
 use crate::image::{Image, Topic};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+const POLICY: &str = "compact";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetsTopic {
@@ -50,18 +51,14 @@ pub fn offsets_topic(image: &Image) -> Option<&Arc<Topic>> {
 }
 
 /// Whether the topic has the cleanup policy that it must have. Earlier releases let clients turn retention on.
-pub fn keeps_offsets(image: &Image, topic: &Topic) -> bool {
-    topic.configs.get(CLEANUP_POLICY).is_some_and(|present| present == policy(image))
-}
-
-fn policy(image: &Image) -> &'static str {
-    if image.level() >= level::COMPACTED_OFFSETS { "compact" } else { "" }
+pub fn keeps_offsets(topic: &Topic) -> bool {
+    topic.configs.get(CLEANUP_POLICY).is_some_and(|present| present == POLICY)
 }
 
 /// Turns compaction on for a topic that was created at a lower metadata level.
-pub fn compact_offsets_topic(image: &Image) -> Option<Change> {
-    let topic = offsets_topic(image).filter(|_| image.level() >= level::COMPACTED_OFFSETS)?;
-    (!keeps_offsets(image, topic)).then(|| Change::new(keep_offsets(image, topic)))
+pub(super) fn compact_offsets_topic(image: &Image) -> Option<Change> {
+    let topic = offsets_topic(image)?;
+    (!keeps_offsets(topic)).then(|| Change::new(keep_offsets(topic)))
 }
 
 /// Whether a client created this topic in the first release, which did not compact topics.
@@ -78,15 +75,11 @@ pub fn create_offsets_topic(
     rules: &Rules,
 ) -> Decision<Result<(), CreateTopicError>> {
     match image.topic_by_name(CONSUMER_OFFSETS) {
-        Some(topic) if keeps_offsets(image, topic) => return Decision::nothing(Ok(())),
-        Some(topic) if !is_ordinary(topic) => return Decision::propose(Ok(()), keep_offsets(image, topic)),
-        Some(_) if image.level() < level::RENAMING => {
-            let text = "an ordinary topic has this name, and is renamed once every broker runs the new build";
-            return Decision::nothing(Err(CreateTopicError::InvalidRequest(text.to_owned())));
-        }
+        Some(topic) if keeps_offsets(topic) => return Decision::nothing(Ok(())),
+        Some(topic) if !is_ordinary(topic) => return Decision::propose(Ok(()), keep_offsets(topic)),
         Some(_) | None => {}
     }
-    let configs = [(CLEANUP_POLICY, policy(image).to_owned()), ("segment.bytes", request.segment_bytes.to_string())];
+    let configs = [(CLEANUP_POLICY, POLICY.to_owned()), ("segment.bytes", request.segment_bytes.to_string())];
     let request = NewTopic {
         name: CONSUMER_OFFSETS.to_owned(),
         partitions: request.partitions,
@@ -121,8 +114,8 @@ pub(super) fn create_internal(
     Decision { outcome: Ok(()), changes: rename.into_iter().chain([create]).map(Change::new).collect() }
 }
 
-fn keep_offsets(image: &Image, topic: &Topic) -> Action {
-    let policy = ConfigRecord { name: CLEANUP_POLICY.to_owned(), value: Some(policy(image).to_owned()) };
+fn keep_offsets(topic: &Topic) -> Action {
+    let policy = ConfigRecord { name: CLEANUP_POLICY.to_owned(), value: Some(POLICY.to_owned()) };
     let change = ConfigChange { owner: Some(ConfigOwner::Topic(topic.id.into())), configs: vec![policy] };
     Action::SetConfigs(SetConfigs { changes: vec![change] })
 }

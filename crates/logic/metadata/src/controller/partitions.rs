@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{BrokerId, level};
+use model::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
@@ -46,12 +46,6 @@ pub enum CreatePartitionsError {
     OverBudget(String),
 }
 
-impl CreatePartitionsError {
-    fn over_budget(image: &Image, text: String) -> CreatePartitionsError {
-        if image.level() >= level::BUDGETS { Self::OverBudget(text) } else { Self::InvalidRequest(text) }
-    }
-}
-
 /// The result for each topic, in the order of the request; duplicates are listed once.
 pub(crate) type CreatePartitionsOutcome = Vec<(String, Result<(), CreatePartitionsError>)>;
 
@@ -74,7 +68,7 @@ pub fn create_partitions(
         let result = result.and_then(|new| {
             // Refused partitions count too: the room bounds the work of placing them.
             room -= new.partitions.len();
-            capacity.take(&new.partitions).map_err(|text| CreatePartitionsError::over_budget(image, text))?;
+            capacity.take(&new.partitions).map_err(CreatePartitionsError::OverBudget)?;
             topics.push(new);
             Ok(())
         });
@@ -125,7 +119,7 @@ fn increase(
     let allowed = AllowedChanges { may_change_topic_id: false, may_rotate_replicas: request.assignments.is_none() };
     placer.shard_spreader.spread(topic.id, &mut partitions, allowed);
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = topic.listing.first_epoch);
-    let pins = request.assignments.is_some() && image.level() >= level::CHOICES;
+    let pins = request.assignments.is_some();
     Ok(NewPartitions { topic_id: topic.id.into(), partitions, pins })
 }
 

@@ -19,7 +19,7 @@ use std::cell::OnceCell;
 use std::ops::Range;
 use std::sync::Arc;
 
-use model::{BrokerId, TopicId, level};
+use model::{BrokerId, TopicId};
 
 use super::names::COORDINATED;
 use crate::change::PartitionRecord;
@@ -86,7 +86,7 @@ impl Placer {
         let placed = (first..=i32::MAX).zip(chosen).map(|(partition, brokers)| {
             self.counts.count(&brokers, 1);
             let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
-            fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(live)]), stride(&self.image, live))
+            fresh(partition, ids(&brokers), ids(&brokers[..replicas.min(live)]), stride(live))
         });
         Ok(placed.collect())
     }
@@ -112,7 +112,7 @@ impl Placer {
             let record = with_roles(image, partition, &brokers, Some(placement))
                 .ok_or_else(|| format!("{PLACEMENT}={placement} cannot be met: no broker that could lead is live"))?;
             self.counts.count(&brokers, 1);
-            Ok(PartitionRecord { stride: stride(image, leaders.unwrap_or(0)), ..record })
+            Ok(PartitionRecord { stride: stride(leaders.unwrap_or(0)), ..record })
         });
         placed.collect()
     }
@@ -131,9 +131,9 @@ fn coordinated(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
     COORDINATED.iter().filter_map(|name| image.topic_by_name(name))
 }
 
-/// The stride of partitions that `leaders` brokers lead in turn, if the metadata can hold strides.
-pub(super) fn stride(image: &Image, leaders: usize) -> u32 {
-    if image.level() >= level::STRIDES { u32::try_from(leaders).unwrap_or(0) } else { 0 }
+/// The stride of partitions that `leaders` brokers lead in turn.
+pub(super) fn stride(leaders: usize) -> u32 {
+    u32::try_from(leaders).unwrap_or(0)
 }
 
 fn fresh(partition: i32, replicas: Vec<i32>, isr: Vec<i32>, stride: u32) -> PartitionRecord {
@@ -152,7 +152,7 @@ fn with_roles(
     let isr: Vec<i32> =
         brokers.iter().filter(|id| image.lives(**id) && !asynchronous.contains(id)).map(|id| id.0).collect();
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
-    let stride = stride(image, image.live_brokers().count());
+    let stride = stride(image.live_brokers().count());
     (!isr.is_empty())
         .then(|| PartitionRecord { asynchronous: ids(&asynchronous), ..fresh(partition, ids(brokers), isr, stride) })
 }

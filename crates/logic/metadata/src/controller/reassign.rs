@@ -26,7 +26,7 @@
 //!   does elect such a replica if it has the longest log.
 //! * When `__consumer_offsets` moves, groups find their new coordinator without a rebalance.
 
-use model::{BrokerId, PartitionEpoch, level};
+use model::{BrokerId, PartitionEpoch};
 use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
@@ -62,11 +62,6 @@ pub enum ReassignError {
     /// The added replicas exceed a broker's memory budget.
     #[error("{0}")]
     OverBudget(String),
-    #[error(
-        "Replicas cannot move until the cluster's metadata level is {}: see docs/operate/brokers.md#upgrading.",
-        level::REASSIGNMENT
-    )]
-    LevelTooLow,
 }
 
 /// Begins, replaces or cancels reassignments. A target with the present replicas in another order takes effect at once.
@@ -107,9 +102,6 @@ fn check_target(
     target: &[BrokerId],
     may_change_count: bool,
 ) -> Result<(), ReassignError> {
-    if image.level() < level::REASSIGNMENT {
-        return Err(ReassignError::LevelTooLow);
-    }
     placement::check_brokers(image, target, &before.replicas, image.placement(&topic.configs).as_ref())
         .map_err(ReassignError::InvalidReplicaAssignment)?;
     let [from, to] = [before.target(), target].map(|replicas| u32::try_from(replicas.len()).unwrap_or(u32::MAX));

@@ -13,7 +13,7 @@ mod spread;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use model::{BrokerId, level};
+use model::BrokerId;
 
 use super::{MembersError, voters};
 use crate::change::{Action, Change, ConfigChange, ConfigOwner, ConfigRecord, SetConfigs, SetSeats, VoterGoal};
@@ -83,15 +83,6 @@ pub(super) fn vacate(image: &Image, node: BrokerId) -> (Seats, Vec<Change>) {
     let had_seat = seats.remove(&node);
     let goal = image.voter_goal().cloned().or_else(|| goal_of(image, &before));
     let Some(goal) = goal.filter(|_| had_seat) else { return (seats, Vec::new()) };
-    if image.level() < level::VOTER_GOAL {
-        // The metadata cannot keep the goal yet, so the replacement is chosen now.
-        let best = |is_eligible: &dyn Fn(&BrokerId) -> bool| {
-            best_replacement(image, &goal, &seats, candidates(image, &before).filter(is_eligible))
-        };
-        let replacement = best(&|id| image.lives(*id)).or_else(|| best(&|_| true));
-        seats.extend(replacement);
-        return (seats, Vec::new());
-    }
     let mut changes = vec![set_seats(&before, Some(goal))];
     // A voter is a learner until the next request removes it, and must not inherit its own seat meanwhile.
     if image.voter(node).is_some() && image.brokers().contains_key(&node) && !image.is_draining(node) {
@@ -125,9 +116,9 @@ fn set_seats(seats: &Seats, goal: Option<VoterGoal>) -> Change {
 }
 
 /// Makes the seats the goal, on an operator's word.
-pub(super) fn choose_seats(image: &Image, seats: &Seats) -> Change {
-    let (seats, are_chosen) = (seats.iter().map(|node| node.0).collect(), image.level() >= level::CHOICES);
-    Change::new(Action::SetSeats(SetSeats { seats, goal: None, are_chosen }))
+pub(super) fn choose_seats(seats: &Seats) -> Change {
+    let seats = seats.iter().map(|node| node.0).collect();
+    Change::new(Action::SetSeats(SetSeats { seats, goal: None, are_chosen: true }))
 }
 
 /// The learners that could get a seat.

@@ -3,8 +3,6 @@
 //! *Which core*: metadata. Pure.
 //! *Invariants*: a broker without the store leads only while no other replica can, so that producers go on.
 
-use model::level;
-
 use super::elections::{Heirs, relieve};
 use super::{Decision, Rules};
 use crate::change::{Action, Change, Reason, SetConfigs};
@@ -13,7 +11,7 @@ use crate::image::{Image, KnownStore, is_tiered};
 const TOPICS_PER_CHANGE: usize = 10_000;
 
 pub fn set_store(image: &Image, previous: Option<&KnownStore>, store: &KnownStore) -> Decision<()> {
-    match image.level() >= level::KNOWN_STORE && image.store() == previous {
+    match image.store() == previous {
         true => Decision::propose((), Action::SetStore(store.clone())),
         false => Decision::nothing(()),
     }

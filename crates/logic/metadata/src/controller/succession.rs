@@ -58,7 +58,7 @@ impl Policy {
         Policy {
             min_insync_replicas: min.unwrap_or(rules.min_insync_replicas_default),
             unclean: if unclean { Unclean::Established } else { Unclean::None },
-            asks_replicas: rules.asks_replicas && !rules.injected.unclean_election.is_on(),
+            asks_replicas: !rules.injected.elect_without_asking.is_on() && !rules.injected.unclean_election.is_on(),
             is_tiered: is_tiered(configs),
             injected: rules.injected,
         }

@@ -74,27 +74,7 @@ fn partitions_and_brokers_get_strides_only_once_no_earlier_build_is_left() {
         let restarted = after(image, register_broker(image, &registration(1, 1), &rules()).changes);
         [placed[0].stride, assigned.stride, restarted.brokers()[&BrokerId(1)].default_stride]
     };
-    let before = register_and_unfence(image_of(3), 2);
-    assert_eq!(strides(&before), [0, 0, 0]);
-    let raise = crate::change::SetFeature { name: model::level::FEATURE.to_owned(), level: model::level::STRIDES };
-    let raised = after(&before, vec![Change::new(Action::SetFeature(raise))]);
-    assert_eq!(raised.brokers()[&BrokerId(1)].default_stride, 0, "a running broker keeps its partitions' shards");
-    assert_eq!(strides(&raised), [2, 2, 3], "two of the three voters are live");
-}
-
-#[test]
-fn a_setting_changes_only_once_every_build_would_apply_it() {
-    let rules = Rules { check_broker_config: |_, _| Ok(()), ..rules() };
-    for (name, since) in [("max.connections.per.ip", 9), ("replica.lag.slow.ms", 10)] {
-        let is_accepted_at = |level| {
-            let raise = crate::change::SetFeature { name: model::level::FEATURE.to_owned(), level };
-            let image = after(&image_of(1), vec![Change::new(Action::SetFeature(raise))]);
-            let set = ConfigOperation { name: name.to_owned(), verb: ConfigVerb::Set, value: Some("20".to_owned()) };
-            let request = ConfigAlteration { target: ConfigTarget::AllBrokers, operations: vec![set] };
-            alter_configs(&image, &[request], &rules).outcome[0].1.is_ok()
-        };
-        assert_eq!([since - 1, since].map(is_accepted_at), [false, true], "{name}");
-    }
+    assert_eq!(strides(&register_and_unfence(image_of(3), 2)), [2, 2, 3], "two of the three voters are live");
 }
 
 /// The cluster, and for each partition the replicas that have every acknowledged record.
@@ -167,6 +147,22 @@ impl Cluster {
         if leader.is_some() && isr.len() >= partition.established().len().min(min) {
             *holders = isr.iter().copied().collect();
         }
+    }
+
+    /// All replicas report equal logs.
+    fn hold_configured_elections(&mut self) {
+        let mut reports = Vec::new();
+        for id in self.partitions() {
+            let partition = self.image.partition(id).unwrap();
+            reports.extend(partition.replicas.iter().map(|broker| ReplicaReport {
+                partition: id,
+                leader_epoch: partition.leader_epoch,
+                broker: *broker,
+                broker_epoch: self.image.brokers()[broker].epoch,
+                log: ReplicaLog::Open(LogEnd { last_epoch: None, end_offset: 0 }),
+            }));
+        }
+        self.conclude(&elect_leaders(&self.image, None, Election::Configured, &reports, &rules()).changes);
     }
 
     /// The leader has seen that `members` have all its records.
@@ -364,6 +360,7 @@ proptest! {
         cluster.create(0b1011_1011);
         for step in steps {
             cluster.perform(step);
+            cluster.hold_configured_elections();
             for id in cluster.partitions() {
                 let partition = cluster.image.partition(id).unwrap();
                 let lives = |id: &BrokerId| cluster.image.lives(*id) && !partition.offline.contains(id);

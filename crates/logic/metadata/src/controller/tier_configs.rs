@@ -5,7 +5,7 @@
 //! only if one of its configs changes: a topic stays alterable whatever has happened to the brokers and their defaults.
 //! *Why* these rules: most are those of Kafka's `LogConfig`.
 
-use model::{BrokerId, level};
+use model::BrokerId;
 
 use super::configs::parts;
 use super::is_internal_topic;
@@ -62,9 +62,6 @@ fn check_switching_on(image: &Image, topic: &str) -> Result<(), String> {
     const REMEDY: &str = "start every broker with the same --remote-storage URL";
     if is_internal_topic(topic) {
         return Err(format!("{topic} is an internal topic"));
-    }
-    if image.level() < level::TIERING {
-        return Err("the upgrade of the cluster is not complete".to_owned());
     }
     if image.room_for_tiers() == 0 {
         return Err(format!("a cluster can have at most {TIERS_MAX} tiered partitions"));

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeFrom;
 
-use model::{BrokerId, TopicId, level};
+use model::{BrokerId, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::capacity::Capacity;
@@ -15,7 +15,6 @@ use super::placement::{AllowedChanges, Placer};
 use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Restored, Rules, duplicates, names, placement, tier_configs};
 use crate::change::{Action, CreateTopics, PartitionRecord, TopicRecord};
 use crate::image::{Configs, Image, Listing, PLACEMENT, Placement};
-use crate::request::wire::Since;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTopic {
@@ -29,7 +28,6 @@ pub struct NewTopic {
     /// A config without a value is refused.
     pub configs: Vec<(String, Option<String>)>,
     /// The records in the store with which the topic begins.
-    #[serde(with = "Since::<8>")]
     pub restored: Option<Restored>,
 }
 
@@ -78,12 +76,6 @@ pub enum CreateTopicError {
     OverBudget(String),
 }
 
-impl CreateTopicError {
-    fn over_budget(image: &Image, text: String) -> CreateTopicError {
-        if image.level() >= level::BUDGETS { Self::OverBudget(text) } else { Self::InvalidRequest(text) }
-    }
-}
-
 /// The result for each topic, in the order of the request; duplicates are listed once.
 pub(crate) type CreateTopicsOutcome = Vec<(String, Result<CreatedTopic, CreateTopicError>)>;
 
@@ -117,7 +109,7 @@ pub fn create_topics(
             if let Some(restored) = &request.restored {
                 restored.add_to(&mut record, image, &topics).map_err(CreateTopicError::InvalidRequest)?;
             }
-            capacity.take(&record.partitions).map_err(|text| CreateTopicError::over_budget(image, text))?;
+            capacity.take(&record.partitions).map_err(CreateTopicError::OverBudget)?;
             let created = CreatedTopic::of(&record);
             let directory = other_directory(&record.name, image, &mut numbers);
             topics.push(TopicRecord { directory, ..record });
@@ -182,7 +174,7 @@ pub(super) fn create_topic(
     rules: &Rules,
     placer: &mut Placer,
 ) -> Result<TopicRecord, CreateTopicError> {
-    let configs = check_configs(image, &request.configs, rules)?;
+    let configs = check_configs(&request.configs, rules)?;
     tier_configs::check_topic(image, &request.name, &Configs::new(), &configs)
         .map_err(CreateTopicError::InvalidConfig)?;
     let placement = image.placement(&configs);
@@ -206,15 +198,11 @@ pub(super) fn create_topic(
     let first_epoch = if rules.injected.restart_leader_epochs.is_on() { 0 } else { image.epoch_floor(&request.name) };
     partitions.iter_mut().for_each(|partition| partition.leader_epoch = first_epoch);
     let listing = Listing { first_epoch, ..Listing::default() }.recorded();
-    let (name, is_pinned) = (request.name.clone(), !request.assignments.is_empty() && image.level() >= level::CHOICES);
+    let (name, is_pinned) = (request.name.clone(), !request.assignments.is_empty());
     Ok(TopicRecord { id: id.into(), name, partitions, configs, listing, is_pinned, ..Default::default() })
 }
 
-fn check_configs(
-    image: &Image,
-    configs: &[(String, Option<String>)],
-    rules: &Rules,
-) -> Result<Configs, CreateTopicError> {
+fn check_configs(configs: &[(String, Option<String>)], rules: &Rules) -> Result<Configs, CreateTopicError> {
     let mut accepted = BTreeMap::new();
     for (name, value) in configs {
         let Some(value) = value else {
@@ -224,7 +212,7 @@ fn check_configs(
         (rules.check_topic_config)(name, value).map_err(CreateTopicError::InvalidConfig)?;
         accepted.insert(name.clone(), value.clone());
     }
-    (rules.check_topic_configs)(&accepted, image.level()).map_err(CreateTopicError::InvalidConfig)?;
+    (rules.check_topic_configs)(&accepted).map_err(CreateTopicError::InvalidConfig)?;
     Ok(accepted)
 }
 

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use model::{TopicId, level};
+use model::TopicId;
 use serde::{Deserialize, Serialize};
 
 use super::names::TRANSACTION_STATE;
@@ -34,7 +34,7 @@ pub struct TransactionsTopic {
 
 pub fn transactions_topic(image: &Image) -> Option<&Arc<Topic>> {
     let has = |topic: &Topic, name, value| topic.configs.get(name).is_some_and(|present| present == value);
-    let topic = image.topic_by_name(TRANSACTION_STATE).filter(|_| image.level() >= level::TRANSACTIONS)?;
+    let topic = image.topic_by_name(TRANSACTION_STATE)?;
     FIXED.into_iter().all(|(name, value)| has(topic, name, value)).then_some(topic)
 }
 
@@ -45,10 +45,6 @@ pub fn create_transactions_topic(
     id: TopicId,
     rules: &Rules,
 ) -> Decision<Result<(), CreateTopicError>> {
-    if image.level() < level::TRANSACTIONS {
-        let text = "transactions need every broker to run the new build";
-        return Decision::nothing(Err(CreateTopicError::InvalidRequest(text.to_owned())));
-    }
     if transactions_topic(image).is_some() {
         return Decision::nothing(Ok(()));
     }

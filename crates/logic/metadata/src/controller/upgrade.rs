@@ -2,7 +2,7 @@
 //!
 //! *Which core*: metadata. Pure.
 //! *Invariants*: the level never falls, and never rises above what a running broker supports.
-//! *Not here*: what the levels add (`model::level`).
+//! *Not here*: metadata from below the oldest level at which this build serves (`raise`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use std::sync::Arc;
 use model::{BrokerId, level};
 
 use super::Decision;
-use super::access::void_ignored_permissions;
 use crate::change::{Action, Change, SetFeature};
 use crate::image::{Broker, Image};
 
@@ -21,25 +20,26 @@ pub struct Build {
     pub level: u32,
     /// Whether the broker was started with `--hold-upgrade`.
     pub holds_upgrade: bool,
+    /// Whether it serves below [`level::OLDEST`], where this build would raise the metadata.
+    pub serves_old_levels: bool,
 }
 
-/// The next step towards a higher level, once every broker runs, supports that level, and does not hold the upgrade.
+/// The change to a higher level, once every broker runs, supports that level, and does not hold the upgrade.
 pub fn raise_level_if_due(image: &Image, builds: &BTreeMap<BrokerId, Build>) -> Option<Change> {
     let allowed = |broker: &Arc<Broker>| {
         let runs = !broker.fenced || image.members().count() <= 1;
-        builds.get(&broker.id).filter(|build| runs && !build.holds_upgrade).map_or(level::FIRST, |build| build.level)
+        builds.get(&broker.id).filter(|build| runs && !build.holds_upgrade).map_or(image.level(), |build| build.level)
     };
     let newest = image.brokers().values().map(allowed).min()?;
     let are_all_there = image.members().all(|member| image.brokers().contains_key(&member.node_id));
-    (newest > image.level() && are_all_there && !must_wait(image, newest, |_| true))
-        .then(|| steps_to(image, newest).remove(0))
+    (newest > image.level() && are_all_there).then(|| set_level(newest))
 }
 
 /// Raises the level at an operator's request. Brokers that are down do not count: they must be upgraded before they
 /// return.
 pub fn raise_level(image: &Image, wanted: u32, builds: &BTreeMap<BrokerId, Build>) -> Decision<Result<(), String>> {
     let current = image.level();
-    let supported = |broker: BrokerId| builds.get(&broker).map_or(level::FIRST, |build| build.level);
+    let supported = |broker: BrokerId| builds.get(&broker).map_or(image.level(), |build| build.level);
     let refusal = if wanted == current {
         return Decision::nothing(Ok(()));
     } else if wanted < current {
@@ -48,26 +48,12 @@ pub fn raise_level(image: &Image, wanted: u32, builds: &BTreeMap<BrokerId, Build
         format!("the controller's build supports levels up to {}", level::NEWEST)
     } else if let Some(old) = image.brokers().values().find(|it| !it.fenced && supported(it.id) < wanted) {
         format!("the build of broker {} supports levels up to {}: upgrade it first", old.id.0, supported(old.id))
-    } else if must_wait(image, wanted, |broker| image.lives(broker)) {
-        "some replicas of running brokers are not in sync: try again when they are".to_owned()
     } else {
-        return Decision { outcome: Ok(()), changes: steps_to(image, wanted) };
+        return Decision { outcome: Ok(()), changes: vec![set_level(wanted)] };
     };
     Decision::nothing(Err(refusal))
 }
 
-/// Whether a replica of a broker that `counts` must catch up first. Levels below [`level::RESTORES`] did not record
-/// unclean elections, so a replica that has yet to truncate after one would refuse to.
-fn must_wait(image: &Image, wanted: u32, counts: impl Fn(BrokerId) -> bool) -> bool {
-    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    (image.level() + 1..=wanted).contains(&level::RESTORES)
-        && partitions.any(|it| {
-            it.replicas.iter().any(|broker| counts(*broker) && !it.isr.contains(broker) && !it.offline.contains(broker))
-        })
-}
-
-fn steps_to(image: &Image, level: u32) -> Vec<Change> {
-    let mut steps = if level >= level::SUBNETS { void_ignored_permissions(image) } else { Vec::new() };
-    steps.push(Change::new(Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level })));
-    steps
+pub(super) fn set_level(level: u32) -> Change {
+    Change::new(Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level }))
 }

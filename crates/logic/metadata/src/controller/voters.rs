@@ -65,9 +65,9 @@ pub fn set_vote(
     let member = image.member_on(node).filter(|member| member.directory_id.unwrap_or_default() == directory_id);
     let mut seats = image.seats();
     if votes && image.voter(node).is_some() && member.is_some() && image.voter_goal().is_some() {
-        return Decision { outcome: Ok(()), changes: vec![choose_seats(image, &seats)] };
+        return Decision { outcome: Ok(()), changes: vec![choose_seats(&seats)] };
     }
-    let change = members::check_level(image).and_then(|()| match (votes, image.voter(node).is_some(), member) {
+    let change = match (votes, image.voter(node).is_some(), member) {
         (true, true, _) => Err(MembersError::AlreadyVoter(node)),
         (true, false, None) => Err(MembersError::NoMember(node)),
         (true, false, Some(learner)) => {
@@ -81,11 +81,10 @@ pub fn set_vote(
             demote(image, quorum, voter, &seats)
         }
         (false, ..) => Err(MembersError::NoVoter(node)),
-    });
+    };
     match change {
         Ok(change) => {
-            let new_goal =
-                (image.voter_goal().is_some() || !image.are_voters_chosen()).then(|| choose_seats(image, &seats));
+            let new_goal = (image.voter_goal().is_some() || !image.are_voters_chosen()).then(|| choose_seats(&seats));
             Decision { outcome: Ok(()), changes: [change].into_iter().chain(new_goal).collect() }
         }
         Err(error) => Decision::nothing(Err(error)),

@@ -69,10 +69,6 @@ impl Image {
 }
 
 impl Access {
-    pub(super) fn on_level(&mut self, level: u32) {
-        self.acls.knows_subnets = level >= model::level::SUBNETS;
-    }
-
     pub(super) fn change(&mut self, change: &ChangeAccess) -> Result<(), String> {
         for record in &change.acls_created {
             self.acls.insert(record.read()?);

@@ -19,8 +19,6 @@ use super::OrderedMap;
 pub struct Acls {
     by_resource: OrderedMap<Arc<Acl>, ()>,
     by_principal: OrderedMap<(Arc<str>, Arc<Acl>), ()>,
-    /// Whether the image has [`model::level::SUBNETS`]. Until then, all builds must decide alike.
-    pub(super) knows_subnets: bool,
 }
 
 /// What an ACL is set on. The name is bytes, because the search for prefixes cuts it inside characters.
@@ -48,11 +46,6 @@ impl Acls {
         self.by_resource.find(|probe| (**probe).cmp(acl)).is_some()
     }
 
-    /// Whether the ACL has no effect at the present metadata level.
-    pub fn ignores(&self, acl: &Acl) -> bool {
-        !self.knows_subnets && acl.has_subnet()
-    }
-
     /// An ACL that denies outweighs all that allow.
     pub fn decide(
         &self,
@@ -67,7 +60,7 @@ impl Acls {
                 verdict = Verdict::NoMatch;
             }
             let acls = principals(client).flat_map(|principal| self.of_resource_and_principal(resource, principal));
-            for acl in acls.filter(|acl| self.applies(acl, client, operation)) {
+            for acl in acls.filter(|acl| acl.concerns(client, operation)) {
                 match acl.permission {
                     Permission::Deny => return Verdict::Denied(acl),
                     Permission::Allow if verdict == Verdict::NoMatch => verdict = Verdict::Allowed(acl),
@@ -90,7 +83,7 @@ impl Acls {
         let everything = (resource_type, Pattern::Literal, WILDCARD.as_bytes());
         let is_denied = |resource: Resource<'_>| {
             let mut acls = principals(client).flat_map(|principal| self.of_resource_and_principal(resource, principal));
-            acls.any(|acl| acl.permission == Permission::Deny && self.applies(acl, client, operation))
+            acls.any(|acl| acl.permission == Permission::Deny && acl.concerns(client, operation))
         };
         if is_denied(everything) {
             return false;
@@ -106,7 +99,7 @@ impl Acls {
         principals(client)
             .flat_map(|principal| self.of_principal(principal))
             .filter(|acl| acl.resource_type == resource_type && acl.permission == Permission::Allow)
-            .any(|acl| self.applies(acl, client, operation) && (resource_of(acl) == everything || !is_outweighed(acl)))
+            .any(|acl| acl.concerns(client, operation) && (resource_of(acl) == everything || !is_outweighed(acl)))
     }
 
     /// The ACLs that the filter matches. Those of one resource follow each other.
@@ -145,10 +138,6 @@ impl Acls {
         let acl = Arc::new(acl);
         self.by_resource.remove(&acl);
         self.by_principal.remove(&(acl.principal.as_str().into(), acl));
-    }
-
-    fn applies(&self, acl: &Acl, client: Client<'_>, operation: Operation) -> bool {
-        acl.concerns(client, operation) && !self.ignores(acl)
     }
 
     fn covering<'a>(&'a self, resource_type: ResourceType, name: &'a str) -> impl Iterator<Item = Resource<'a>> {

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId, level};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionEpoch, PartitionId, TopicId};
 
 use super::balance::CREATED_FEATURE;
 use super::{Broker, Configs, Delta, Endpoint, Image, OrderedMap, Partition, PeerAddress, Topic, TopicName, is_tiered};
@@ -246,7 +246,7 @@ impl Image {
         self.set_configs(change, delta)?;
         match (was_tiered, is_tiered_in(self)) {
             (true, false) => self.switch_tiers_off(id, delta),
-            (false, true) if self.level() >= level::TIERING_EPOCHS => self.change_topic(id, |topic| {
+            (false, true) if self.knows_its_store() => self.change_topic(id, |topic| {
                 topic.partitions = topic.with_later_epochs(|epoch| epoch.saturating_add(1), delta);
                 Ok(())
             })?,
@@ -327,14 +327,13 @@ impl Image {
 
     fn set_feature(&mut self, feature: &SetFeature, delta: &mut Delta) -> Result<(), String> {
         let level = i16::try_from(feature.level).map_err(|_| format!("feature level {}", feature.level))?;
-        let had_floors = self.level() >= model::level::SUCCESSORS;
+        let had_floors = self.has_epoch_floors();
         let features = Arc::make_mut(&mut self.features);
         if level == 0 {
             features.remove(&feature.name);
         } else {
             features.insert(feature.name.clone(), level);
         }
-        self.access.on_level(self.level());
         if !had_floors {
             self.raise_floors_of_hidden_topics();
         }

@@ -97,7 +97,7 @@ impl Image {
     }
 
     /// The newest metadata level of the build that created the cluster; 0 if that was below level 6.
-    pub fn created_level(&self) -> u32 {
+    pub(super) fn created_level(&self) -> u32 {
         self.features.get(CREATED_FEATURE).map_or(0, |level| level.unsigned_abs().into())
     }
 }

@@ -2,12 +2,11 @@
 //!
 //! *Which core*: any. Pure.
 //! *Invariants*: absence is not deletion. The metadata may have lost its last changes in a recovery, or be older than
-//! a broker's files, so only a deletion that it remembers counts. It remembers the last [`DELETIONS_KEPT`], from
-//! [`level::DELETIONS`] on: earlier builds would drop them from their snapshots.
+//! a broker's files, so only a deletion that it remembers counts. It remembers the last [`DELETIONS_KEPT`].
 
 use std::sync::Arc;
 
-use model::{LeaderEpoch, TopicId, level};
+use model::{LeaderEpoch, TopicId};
 
 use super::recover::LEADER_EPOCH_STEP;
 use super::{Image, Partition};
@@ -20,7 +19,7 @@ impl Image {
     }
 
     pub(super) fn remember_deletion(&mut self, id: TopicId) {
-        if self.level() >= level::DELETIONS {
+        if self.remembers_deletions() {
             let deletions = Arc::make_mut(&mut self.deletions);
             if deletions.len() >= DELETIONS_KEPT {
                 deletions.pop_front();
@@ -42,6 +41,7 @@ impl Partition {
 #[cfg(test)]
 mod tests {
     use model::Id;
+    use model::level;
 
     use super::*;
     use crate::change::{Action, Change, CreateTopics, DeleteTopics, PartitionRecord, SetFeature, TopicRecord};
@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_tells_a_deleted_topic_from_an_absent_one() {
-        let before = with_topics(level::DELETIONS, 2);
-        let after = Image::from_bytes(&delete(&with_topics(level::DELETIONS, 1), 1).0.to_bytes()).unwrap();
+        let before = with_topics(level::OLDEST, 2);
+        let after = Image::from_bytes(&delete(&with_topics(level::OLDEST, 1), 1).0.to_bytes()).unwrap();
         let delta = Delta::between(&before, &after);
         assert_eq!(delta.topics_deleted.len(), 2);
         assert_eq!(delta.topics_absent, [id(1).into()].into());
@@ -86,14 +86,14 @@ mod tests {
 
     #[test]
     fn only_the_last_deletions_are_remembered() {
-        let (image, delta) = delete(&with_topics(level::DELETIONS, DELETIONS_KEPT + 1), DELETIONS_KEPT + 1);
+        let (image, delta) = delete(&with_topics(level::OLDEST, DELETIONS_KEPT + 1), DELETIONS_KEPT + 1);
         assert_eq!([0, 1, DELETIONS_KEPT].map(|low| image.was_deleted(id(low).into())), [false, true, true]);
         assert!(delta.topics_absent.is_empty(), "a broker that applies the entry has seen them all");
     }
 
     #[test]
-    fn during_an_upgrade_only_the_entry_shows_a_deletion() {
-        let (image, delta) = delete(&with_topics(level::DELETIONS - 1, 1), 1);
+    fn at_an_old_level_only_the_entry_shows_a_deletion() {
+        let (image, delta) = delete(&with_topics(8, 1), 1);
         assert!(!image.was_deleted(id(0).into()) && delta.topics_absent.is_empty());
     }
 

@@ -10,7 +10,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{BrokerId, level};
+use model::BrokerId;
 
 use super::{Image, Partition, PartitionCountsByBroker};
 
@@ -183,7 +183,7 @@ impl Image {
     /// Whether an earlier release has created the cluster. It let replicas crowd a site, or a rack while none was free of
     /// them. That layout stays, so that an upgrade moves nothing.
     pub fn has_earlier_layout(&self) -> bool {
-        self.created_level() < level::CHOICES
+        !self.was_created_with_choices()
     }
 
     /// Whether two replicas share the largest failure domain whose loss leaves the partition a replica: a site, or else a

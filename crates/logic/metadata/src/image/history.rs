@@ -2,14 +2,14 @@
 //!
 //! *Which core*: any. Pure.
 //! *Invariants*: each controller begins its term with a random id. It writes each index once, so two images whose last
-//! changes have the same term id are two states of one log. Below [`level::HISTORIES`] the history is empty.
+//! changes have the same term id are two states of one log. Below level 9 the history is empty.
 //! *Why* raft's terms are not enough: a voter that has forgotten its vote can elect a second controller for a term.
 //! *Why* not a hash over the entries: two hashes can be compared only at the same index, and a broker that has been away
 //! is at an index that snapshots have long replaced.
 
 use std::sync::Arc;
 
-use model::{BrokerEpoch, level};
+use model::BrokerEpoch;
 
 use super::Image;
 use super::recover::INDEX_STEP;
@@ -126,20 +126,17 @@ impl Image {
         }
     }
 
-    /// This image as the beginning of the history `id`, if its level allows that.
+    /// This image as the beginning of the history `id`.
     #[must_use]
     pub fn with_history_id(mut self, id: u64) -> Image {
-        if self.level() >= level::HISTORIES {
-            let history = Arc::make_mut(&mut self.history);
-            (history.id, history.restore_id, history.resumed_at) = (id, None, self.version);
-        }
+        let history = Arc::make_mut(&mut self.history);
+        (history.id, history.restore_id, history.resumed_at) = (id, None, self.version);
         self
     }
 
-    /// Whether the metadata may have been recovered or restored after a broker's registration. Below
-    /// [`level::HISTORIES`] that leaves no trace.
+    /// Whether the metadata was recovered or restored after a broker's registration.
     pub(crate) fn has_gone_back_since(&self, registration: BrokerEpoch) -> bool {
-        self.level() < level::HISTORIES || registration.0.unsigned_abs() < self.history.resumed_at
+        registration.0.unsigned_abs() < self.history.resumed_at
     }
 
     pub(super) fn mark_gone_back(&mut self) {
@@ -178,7 +175,10 @@ mod tests {
         entries.chars().fold(first, |image, entry| {
             let action = match entry {
                 '.' => return image.skip(image.version() + 1),
-                '+' => Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level: level::HISTORIES }),
+                '+' => Action::SetFeature(SetFeature {
+                    name: model::level::FEATURE.to_owned(),
+                    level: model::level::OLDEST,
+                }),
                 id => Action::BeginTerm(id.into()),
             };
             image.apply(image.version() + 1, &Change::new(action)).unwrap().0
@@ -237,6 +237,5 @@ mod tests {
             relation(&before.clone().with_history_id(7), &before.with_history_id(8)),
             HistoryRelation::Predecessor
         );
-        assert_eq!(after(".").with_history_id(7).history().id, 0, "an older build would drop it");
     }
 }

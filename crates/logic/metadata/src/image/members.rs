@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::{BrokerId, level};
+use model::BrokerId;
 use uuid::Uuid;
 
 use super::{Delta, Image};
@@ -105,7 +105,7 @@ impl Image {
 
     /// Whether an operator has added or removed a voter. Earlier releases kept no record, so their operators may have.
     pub fn are_voters_chosen(&self) -> bool {
-        self.members.are_chosen || self.created_level().min(self.level()) < level::CHOICES
+        self.members.are_chosen || !self.was_created_with_choices()
     }
 
     pub(super) fn set_seats(&mut self, set: &SetSeats) {

@@ -1,7 +1,7 @@
 //! Keeps true what running clients remember of a name, while topics give it up and take it.
 //!
 //! *Which core*: any. Pure.
-//! *Invariants*, from [`level::SUCCESSORS`] on: the leader epochs of a name never fall, and an id that clients have seen
+//! *Invariants*: the leader epochs of a name never fall, and an id that clients have seen
 //! never stands for another name.
 //! *Why*: librdkafka ignores a lower leader epoch for good, even with a new topic id, and producers address a topic by
 //! its id alone. With rising epochs, a consumer's own check of its position (KIP-320) also takes it to the new log's start.
@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Id, LeaderEpoch, TopicId, level};
+use model::{Id, LeaderEpoch, TopicId};
 
 use super::{Image, Topic};
 
@@ -104,14 +104,14 @@ impl Image {
     }
 
     /// Calls [`Self::raise_epoch_floor`] for each deleted topic that is kept for undeletion. This is needed at the
-    /// upgrade to [`level::SUCCESSORS`], because deletions before that level have raised no floor.
+    /// raise to level 10, because deletions before that level have raised no floor.
     pub(super) fn raise_floors_of_hidden_topics(&mut self) {
         Vec::from_iter(self.hidden_topics().cloned()).iter().for_each(|topic| self.raise_epoch_floor(topic));
     }
 
     /// Called when `topic` gives up its name. Makes the next topic of that name begin with higher leader epochs.
     pub(super) fn raise_epoch_floor(&mut self, topic: &Topic) {
-        if self.level() >= level::SUCCESSORS {
+        if self.has_epoch_floors() {
             let floor = topic.unused_epoch().saturating_add(EPOCHS_RESERVED).min(FLOOR_MAX);
             self.epoch_floors.insert(floor_of(&topic.name), floor.max(self.epoch_floor(&topic.name)));
         }

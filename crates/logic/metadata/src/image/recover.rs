@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::{BrokerId, LeaderEpoch, level};
+use model::{BrokerId, LeaderEpoch};
 
 use super::{Broker, Delta, Image, Members, Partition, Topic};
 
@@ -28,11 +28,6 @@ impl Image {
     /// By how many steps a recovery on the member `survivor` jumps ahead.
     pub fn recovery_steps(&self, survivor: u64) -> u16 {
         u16::try_from(self.members().filter(|member| member.raft_id <= survivor).count()).unwrap_or(u16::MAX)
-    }
-
-    /// Builds below [`level::MEMBERS`] cannot follow a change of the voters.
-    pub fn level_after_recovery(&self) -> u32 {
-        self.level().max(level::MEMBERS)
     }
 
     /// The image in which the member `survivor` is the only voter, and the brokers `lost` are no members. All brokers
@@ -75,8 +70,6 @@ impl Image {
             leader_counts: Arc::default(),
             ..self.clone()
         };
-        let level = i16::try_from(self.level_after_recovery()).map_err(|error| error.to_string())?;
-        Arc::make_mut(&mut image.features).insert(level::FEATURE.to_owned(), level);
         image.end_adoptions_of_purged();
         Ok(image.with_configs(&image.adoptions_ended())?.0)
     }
@@ -85,7 +78,7 @@ impl Image {
     /// depends on the random `id`, because the same backup may be restored again.
     pub(super) fn go_on_from_backup(&mut self, id: u64, delta: &mut Delta) -> Result<(), String> {
         self.begin_lineage(id);
-        if self.level() >= level::KNOWN_STORE {
+        if self.knows_its_store() {
             self.end_adoptions_of_purged();
         }
         self.next_producer_id = self.next_producer_id.saturating_add(PRODUCER_ID_STEP);

@@ -271,7 +271,6 @@ impl ImageRecord {
             features.insert(name, level);
         }
         self.defaults.iter().try_for_each(|declare| image.declare_defaults(declare))?;
-        image.access.on_level(image.level());
         self.access.iter().try_for_each(|access| image.access.change(access))?;
         image.version = self.version;
         image.store = self.store.clone().map(Arc::new);

@@ -6,7 +6,6 @@
 use serde::{Deserialize, Serialize};
 
 use crate::limits::{FLAWS_MAX, FORKS_MAX, MANIFEST_NAME_BYTES_MAX};
-use crate::request::wire::Since;
 
 /// A partition's tier. Only its leader proposes a new one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, prost::Message)]
@@ -30,15 +29,12 @@ pub struct Tier {
     /// Ranges of offsets whose objects may be missing or damaged, as their starts and ends in turns. A new leader
     /// examines them.
     #[prost(int64, repeated, tag = "7")]
-    #[serde(with = "Since::<9>")]
     pub flaws: Vec<i64>,
     /// No record below the local start has a later timestamp. `None`: not known.
     #[prost(int64, optional, tag = "8")]
-    #[serde(with = "Since::<9>")]
     pub evicted_ms: Option<i64>,
     /// The last clusters from which this one has inherited uploads. The manifest has them too, but may be lost.
     #[prost(message, repeated, tag = "9")]
-    #[serde(with = "Since::<9>")]
     pub forks: Vec<Fork>,
 }
 

@@ -37,7 +37,7 @@ fn lines<T: Serialize + DeserializeOwned>(since: &BTreeMap<&str, u32>) -> String
             }
         }
         let mut seen = BTreeSet::new();
-        for version in *variants.iter().find_map(|name| since.get(name)).unwrap_or(&1)..100 {
+        for version in *variants.iter().find_map(|name| since.get(name)).unwrap_or(&wire::OLDEST_VERSION)..100 {
             let bytes = encode(&value, version);
             assert_eq!(encode(&decode::<T>(&bytes, version).unwrap(), version), bytes);
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -6,13 +6,16 @@
 //! | to add | do this, in a new protocol version N |
 //! |---|---|
 //! | a field, anywhere in a struct or variant | mark it `#[serde(with = "Since::<N>")]` |
-//! | a request | append a row with `since N` |
+//! | a request | append a row that ends with `since N` |
 //! | a variant of a nested enum | append it; use it only from a metadata level that no older broker supports |
 
 use std::cell::Cell;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// The oldest protocol version that this build speaks.
+pub const OLDEST_VERSION: u32 = 13;
 
 thread_local! {
     /// The version of the running `encode` or `decode`: serde cannot pass an argument to a field.

@@ -53,11 +53,10 @@ impl Rig {
             replication_factor_default: 1,
             min_insync_replicas_default: 1,
             changed: Default::default(),
-            asks_replicas: false,
             session: Duration::from_secs(2),
             memory_bytes: u64::MAX,
             check_topic_config: |_, _| Ok(()),
-            check_topic_configs: |_, _| Ok(()),
+            check_topic_configs: |_| Ok(()),
             list_default: |_| None,
             injected: Default::default(),
         };

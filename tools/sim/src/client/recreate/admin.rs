@@ -7,7 +7,7 @@ use std::rc::Rc;
 use anyhow::{Context, Result, ensure};
 use kafka_client::requests;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use model::{TopicId, level};
+use model::TopicId;
 use records::batch::{BatchBuilder, NewRecord};
 
 use super::{BY_ID, Ledger, TOPIC, USERS, producer};
@@ -52,11 +52,9 @@ impl Admin {
         let (id, is_busy) = (TopicId(metadata.topics[0].topic_id), self.client.status.is_busy());
         let served = self.ledger.served.borrow().values().filter(|it| it.is_none_or(|it| it == id)).count();
         let is_impatient = is_busy && self.client.random(20) == 0;
-        // A new cluster reaches its level only when all its brokers have run.
-        let has_level = Running::newest_image(&self.client.running).is_some_and(|it| it.level() >= level::SUCCESSORS);
         if served == USERS && self.has_deleted_in_calm {
             self.ledger.is_over.set(true);
-        } else if (served == USERS || is_impatient) && has_level {
+        } else if served == USERS || is_impatient {
             self.delete(&mut wire, id).await?;
             self.ledger.served.take();
             self.deleted.push(id);

@@ -24,7 +24,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
 use mesh::ReplyFuture;
 use mesh::message::{CloseShare, Core, Holder, ProlongShares, ShareSession};
-use model::{ShardId, level};
+use model::ShardId;
 
 use super::{Key, Refusal, group_id};
 use crate::RequestContext;
@@ -46,15 +46,10 @@ pub(crate) struct Claim<'a> {
 
 impl<'a> Claim<'a> {
     pub(crate) fn new(
-        broker: &Broker,
         group: Option<&'a GroupId>,
         member_id: Option<&'a str>,
         session_epoch: i32,
     ) -> Result<Claim<'a>, Refusal> {
-        if broker.shard.cx.view.borrow_image().level() < level::SHARE_GROUPS {
-            let why = "share groups need a higher metadata level: finish the upgrade of all brokers";
-            return Err(Refusal::Explained(ResponseError::CoordinatorNotAvailable, why));
-        }
         match (group_id(group), member_id.unwrap_or_default()) {
             ("", _) | (_, "") => Err(Refusal::invalid("the group id and the member id must not be empty")),
             (group_id, member_id) if group_id.len().max(member_id.len()) > groups::TEXT_BYTES => {

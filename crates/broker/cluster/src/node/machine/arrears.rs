@@ -3,7 +3,7 @@
 //! *Which core*: metadata. Pure.
 //! *Why* it matters: the entries may depose this broker, which would go on serving its clients without them.
 //! *Why* heartbeats carry the controller's commit index in `index`: raft caps their `commit` at what the receiver has,
-//! and uses no `index` in them. Earlier builds send 0, and ignore it.
+//! and uses no `index` in them.
 
 use std::time::Duration;
 

@@ -14,15 +14,14 @@ impl Machine {
     pub(in crate::node) fn situation(&mut self, now: Monotonic) -> Option<(u64, Situation)> {
         self.watch_leadership();
         let term = self.controller_term?;
-        self.sync_controller_state(now);
+        self.sync_controller_state(now).ok()?;
         let (rules, state) = (self.rules(), &mut self.controller_state);
         Some((term, state.balancer.situation(&self.proposed, &rules, &self.standings, now)?))
     }
 
     pub(in crate::node) fn on_plan(&mut self, term: u64, plan: Plan, now: Monotonic) {
         self.watch_leadership();
-        if self.controller_term == Some(term) {
-            self.sync_controller_state(now);
+        if self.controller_term == Some(term) && self.sync_controller_state(now).is_ok() {
             self.controller_state.balancer.on_plan(plan);
         }
     }

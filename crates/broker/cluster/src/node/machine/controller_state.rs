@@ -12,14 +12,13 @@ use std::time::Duration;
 use metadata::change::{Action, Change};
 use metadata::controller::balancer::Balancer;
 use metadata::controller::{
-    ElectionRounds, Liveness, MembersError, advance_reassignments, approach_voter_goal, compact_offsets_topic,
-    end_adoptions, fence_brokers, raise_level_if_due, recompute_leaders, relieve_cut_off, relieve_demoted,
-    relieve_storeless,
+    ElectionRounds, Liveness, MembersError, advance_reassignments, approach_voter_goal, end_adoptions, fence_brokers,
+    raise_level_if_due, recompute_leaders, relieve_cut_off, relieve_demoted, relieve_storeless,
 };
 use metadata::image::{Image, Member};
-use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request};
+use metadata::request::{HandOver, Heartbeat, Quorum, QuorumVoter, RegisterBroker, Request, SubmitError};
+use model::Monotonic;
 use model::standing::Standing;
-use model::{Monotonic, level};
 
 use super::{ELECTION_TICKS, Machine};
 use crate::node::TICK;
@@ -95,10 +94,14 @@ impl Machine {
     }
 
     /// Advances `proposed` to `image` if it is behind, and initializes the controller state if a new term has begun.
-    pub(super) fn sync_controller_state(&mut self, now: Monotonic) {
+    ///
+    /// # Errors
+    /// The metadata is not raised yet, so the controller may decide nothing.
+    pub(super) fn sync_controller_state(&mut self, now: Monotonic) -> Result<(), SubmitError> {
         if self.proposed.version() < self.image.version() {
             self.proposed = Image::clone(&self.image);
         }
+        self.raise_old_metadata()?;
         self.name_term();
         if let Some(term) = self.controller_term.filter(|term| *term != self.controller_state.term) {
             let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.me.node_id);
@@ -110,14 +113,14 @@ impl Machine {
             // fenced or unfenced.
             let _ = self.propose_all(&changes);
         }
+        Ok(())
     }
 
     /// Gives this controller's term its id in the history. A lone member has no peer to compare it with, unless it is a
     /// copy that has forgotten its peers, or may meet a copy of itself in a store.
     fn name_term(&mut self) {
         let id = self.seed.wrapping_add(self.raw.raft.term);
-        if self.proposed.level() >= level::HISTORIES
-            && self.proposed.history().latest_term_id() != Some(id)
+        if self.proposed.history().latest_term_id() != Some(id)
             && (self.proposed.members().nth(1).is_some()
                 || self.restore_state.is_restored_member()
                 || self.proposed.may_use_store())
@@ -144,10 +147,9 @@ impl Machine {
         // A message may have ended this node's term since the last check, and raft would then forward proposals to the
         // new leader.
         self.watch_leadership();
-        if self.controller_term.is_none() {
+        if self.controller_term.is_none() || self.sync_controller_state(now).is_err() {
             return;
         }
-        self.sync_controller_state(now);
         if let Some(at) = self.deaf_until(now).filter(|_| !self.rules.injected.count_deafness.is_on()) {
             self.controller_state.liveness.on_deaf_until(at);
             if at == now {
@@ -171,7 +173,6 @@ impl Machine {
                 Err(_) => {}
             }
         }
-        let _ = self.propose_all(compact_offsets_topic(&self.proposed).as_slice());
         let _ = self.propose_all(&advance_reassignments(&self.proposed, &self.rules()));
         let _ = self.propose_all(&relieve_storeless(&self.proposed, &self.rules()));
         if now.since(self.controller_state.relieved) >= RELIEF_INTERVAL {

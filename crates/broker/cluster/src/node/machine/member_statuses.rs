@@ -12,7 +12,7 @@ use crate::peer::status::NodeStatus;
 
 #[derive(Default)]
 pub(super) struct MemberStatuses {
-    /// The latest status of each connected member. A member older than protocol version 7 has the default status.
+    /// The latest status of each connected member.
     latest_by_raft_id: BTreeMap<u64, NodeStatus>,
     /// The members whose metadata has another history than this node's, in which this node is not a member.
     excluding_us: BTreeSet<u64>,

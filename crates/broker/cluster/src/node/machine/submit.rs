@@ -41,7 +41,7 @@ impl Machine {
         if self.controller_term.is_none() {
             return Err(SubmitError::NotController { controller: self.controller_elsewhere() });
         }
-        self.sync_controller_state(now);
+        self.sync_controller_state(now)?;
         // A heartbeat shows that its broker lives, even if it must be refused.
         self.on_request(request, now);
         if self.waiting.len() >= WAITING_REQUESTS_MAX {

@@ -225,7 +225,9 @@ impl Group {
 
     /// Registers and unfences a broker; returns its epoch.
     fn join(&self, member: usize, broker: i32) -> BrokerEpoch {
-        let Reply::RegisterBroker(Ok(epoch)) = self.submit(member, registration(broker)).unwrap() else { panic!() };
+        let Request::RegisterBroker(mut register) = registration(broker) else { panic!() };
+        register.registration.directory_id = Uuid::from_u64_pair(9, broker as u64);
+        let Reply::RegisterBroker(Ok(epoch)) = self.submit(member, register.into()).unwrap() else { panic!() };
         let heard = self.submit(member, heartbeat(broker, epoch)).unwrap();
         assert_eq!(heard, Reply::Heartbeat(Ok(HeartbeatReply::default())));
         epoch

@@ -70,8 +70,7 @@ impl EntryWriter {
         self.i64(flushed_end_offset);
     }
 
-    /// The follower reports the offset below which it has deleted records. Requires protocol version
-    /// [`crate::peer::supported::TELLS_LOG_START`] or a later one.
+    /// The follower reports the offset below which it has deleted records.
     pub fn deleted(&mut self, partition: PartitionId, start: &ReplicaLogStart) {
         let ReplicaLogStart { leader_epoch, session, log_start_offset } = *start;
         self.head(DELETED, partition);
@@ -94,7 +93,6 @@ impl EntryWriter {
         }
     }
 
-    /// Requires protocol version [`crate::peer::supported::TELLS_READS`] or a later one.
     pub fn read(&mut self, partition: PartitionId, session: u32, notice: ReadNotice) {
         let kind = match notice {
             ReadNotice::HasReaders => HAS_READERS,
@@ -163,8 +161,7 @@ impl EntryWriter {
         self.u32(session);
     }
 
-    /// The leader says which tombstones may go. Requires protocol version [`crate::peer::supported::TELLS_TOMBSTONES`] or
-    /// a later one.
+    /// The leader says which tombstones may go.
     pub fn tombstones(&mut self, partition: PartitionId, session: u32, offsets: TombstoneOffsets) {
         self.head(TOMBSTONES, partition);
         self.u32(session);
@@ -172,7 +169,6 @@ impl EntryWriter {
         self.i64(offsets.complete_from);
     }
 
-    /// Requires protocol version [`crate::peer::supported::TELLS_PRODUCERS`] or a later one.
     pub fn producers(&mut self, partition: PartitionId, session: u32, snapshot: &[u8]) {
         self.head(PRODUCERS, partition);
         self.u32(session);
@@ -180,8 +176,6 @@ impl EntryWriter {
         self.bytes.extend_from_slice(snapshot);
     }
 
-    /// This, [`Self::need`] and [`Self::obeyed`] require protocol version [`crate::peer::supported::GRANTS_WINDOWS`] or a
-    /// later one.
     pub fn grant(&mut self, grant: WindowGrant) {
         self.head(GRANT, NO_PARTITION);
         self.u32(grant.number);

@@ -14,7 +14,6 @@ use records::batch::{self, CRC_START};
 use smallvec::SmallVec;
 
 use super::{DataHead, Entries, Entry, EntryWriter, Message};
-use crate::peer::supported::TRUSTS_BATCH_CRCS;
 
 /// A batch of this size is left to its own CRC, so the number is part of the protocol. Fewer bytes are also cheaper to
 /// copy than to send as a piece.
@@ -54,9 +53,8 @@ impl<'a> LeaderFrame<'a> {
         self.pairs().flatten()
     }
 
-    /// For a connection with this protocol version.
-    pub fn checksum(&self, version: u32) -> u32 {
-        self.pairs().fold(0, |crc, [fields, run]| add_batches(crc32c_append(crc, fields), run, version))
+    pub fn checksum(&self) -> u32 {
+        self.pairs().fold(0, |crc, [fields, run]| add_batches(crc32c_append(crc, fields), run))
     }
 
     /// Each run with the bytes before it. The last run is empty.
@@ -68,14 +66,14 @@ impl<'a> LeaderFrame<'a> {
 }
 
 /// The [`LeaderFrame::checksum`] of a received body, which may be damaged in any way.
-pub fn checksum(body: &Bytes, version: u32) -> u32 {
+pub fn checksum(body: &Bytes) -> u32 {
     let (mut entries, mut crc, mut start) = (Entries::of(body.clone()), 0, 0);
     while entries.bytes_left() >= LARGE_BYTES {
         if let Some(Ok(Entry { message: Message::Data(data), .. })) = entries.next()
             && data.records.len() >= LARGE_BYTES
         {
             let end = body.len() - entries.bytes_left();
-            crc = add_batches(crc32c_append(crc, &body[start..end - data.records.len()]), &data.records, version);
+            crc = add_batches(crc32c_append(crc, &body[start..end - data.records.len()]), &data.records);
             start = end;
         }
     }
@@ -83,11 +81,9 @@ pub fn checksum(body: &Bytes, version: u32) -> u32 {
 }
 
 /// Leaves out what the CRCs of large batches cover.
-fn add_batches(mut crc: u32, batches: &[u8], version: u32) -> u32 {
+fn add_batches(mut crc: u32, batches: &[u8]) -> u32 {
     let (mut start, mut at) = (0, 0);
-    while version >= TRUSTS_BATCH_CRCS
-        && let Some(bytes) = batch::stated_bytes(&batches[at..]).filter(|bytes| at + bytes <= batches.len())
-    {
+    while let Some(bytes) = batch::stated_bytes(&batches[at..]).filter(|bytes| at + bytes <= batches.len()) {
         if bytes >= LARGE_BYTES {
             crc = crc32c_append(crc, &batches[start..at + CRC_START]);
             start = at + bytes;
@@ -107,7 +103,7 @@ mod tests {
     use super::*;
 
     /// Has an entry for each list of runs, and a batch for each size of a value.
-    fn sent(entries: &[Vec<Vec<usize>>], version: u32) -> (Bytes, u32) {
+    fn sent(entries: &[Vec<Vec<usize>>]) -> (Bytes, u32) {
         let id = PartitionId { topic_id: TopicId(uuid::Uuid::nil()), partition: 0 };
         let head = DataHead { leader_epoch: LeaderEpoch(1), session: 2, high_watermark: 3, log_start_offset: 0 };
         let batch = |bytes: &usize| BatchBuilder::new(0).with(NewRecord::value(&vec![7; *bytes])).build();
@@ -120,28 +116,26 @@ mod tests {
         }
         let body = Vec::from_iter(frame.pieces()).concat();
         assert_eq!((&body[..], frame.bytes()), (copied.body(), body.len()));
-        (body.into(), frame.checksum(version))
+        (body.into(), frame.checksum())
     }
 
     proptest! {
         #[test]
         fn both_ends_compute_the_same_checksum(entries in vec(vec(vec(prop_oneof![0..900_usize, 1970..1990_usize], 0..4), 0..3), 0..3)) {
-            let (body, crc) = sent(&entries, TRUSTS_BATCH_CRCS);
-            prop_assert_eq!(checksum(&body, TRUSTS_BATCH_CRCS), crc);
-            let (body, crc) = sent(&entries, TRUSTS_BATCH_CRCS - 1);
-            prop_assert_eq!([checksum(&body, TRUSTS_BATCH_CRCS - 1), crc32c::crc32c(&body)], [crc; 2]);
+            let (body, crc) = sent(&entries);
+            prop_assert_eq!(checksum(&body), crc);
         }
     }
 
     #[test]
     fn a_flipped_bit_fails_the_frame_or_its_batch() {
-        let (body, crc) = sent(&[vec![vec![10, 2_100], vec![10]], vec![vec![2_100]]], TRUSTS_BATCH_CRCS);
+        let (body, crc) = sent(&[vec![vec![10, 2_100], vec![10]], vec![vec![2_100]]]);
         let mut left_to_batches = 0;
         for at in 0..body.len() {
             let mut damaged = body.to_vec();
             damaged[at] ^= 1 << (at % 8);
             let damaged = Bytes::from(damaged);
-            if checksum(&damaged, TRUSTS_BATCH_CRCS) == crc {
+            if checksum(&damaged) == crc {
                 let is_refused = |entry: Entry| match entry.message {
                     Message::Data(data) => batch::batches(&data.records).any(|it| it.is_err()),
                     _ => false,

@@ -10,7 +10,6 @@ use std::time::Duration;
 use metadata::controller::{Applicant, MembersError};
 
 use super::{Bootstrap, BootstrapError, BootstrapReply, BootstrapRequest, InitialConfig, PeerReply, REMINDER, Waiting};
-use crate::peer::supported::JOINS;
 use crate::raft_log::origin;
 
 /// Joining takes a few requests. The broker logs the reason for a delay only after this time.
@@ -52,21 +51,17 @@ impl Bootstrap {
             return Ok(Some(self.initial_raft_id()));
         }
         let member = members[usize::try_from(self.peers.rt.random_u64() % members.len() as u64).unwrap_or(0)];
-        let reason = if member.version < JOINS {
-            format!("broker {} runs a build that lets no broker join: finish the upgrade first", member.node.0)
-        } else {
-            let asked = self.ask_one(member.node, &BootstrapRequest::Join(applicant.clone())).await;
-            match asked.map(|reply| reply.answer) {
-                Some(BootstrapReply::Joined(Ok(raft_id))) => return Ok(Some(raft_id)),
-                Some(BootstrapReply::Joined(Err(MembersError::Refused(reason)))) => {
-                    if let Some(dir) = self.path.parent().filter(|_| applicant.replaces || applicant.has_run) {
-                        origin::mark_duplicate(&self.disk, dir).await?;
-                    }
-                    return Err(self.no_place(initial, reason));
+        let asked = self.ask_one(member.node, &BootstrapRequest::Join(applicant.clone())).await;
+        let reason = match asked.map(|reply| reply.answer) {
+            Some(BootstrapReply::Joined(Ok(raft_id))) => return Ok(Some(raft_id)),
+            Some(BootstrapReply::Joined(Err(MembersError::Refused(reason)))) => {
+                if let Some(dir) = self.path.parent().filter(|_| applicant.replaces || applicant.has_run) {
+                    origin::mark_duplicate(&self.disk, dir).await?;
                 }
-                Some(BootstrapReply::Joined(Err(error))) => error.to_string(),
-                _ => format!("broker {} does not answer", member.node.0),
+                return Err(self.no_place(initial, reason));
             }
+            Some(BootstrapReply::Joined(Err(error))) => error.to_string(),
+            _ => format!("broker {} does not answer", member.node.0),
         };
         let now = self.peers.rt.now();
         if now >= *waiting.complains.get_or_insert(now.after(QUIET)) {
@@ -77,13 +72,12 @@ impl Bootstrap {
     }
 
     /// Whether `member` has this broker among the initial voters, so that it need not ask. That is so if the broker
-    /// helped to create the cluster. A member of an earlier build cannot be asked, and binds a voter when it connects.
+    /// helped to create the cluster.
     fn is_expected_by(&self, member: &PeerReply) -> bool {
         let BootstrapReply::Member(initial, voters) = &member.answer else { return false };
         let local = &self.peers.local;
         let me = (local.node, Some(local.directory_id));
-        (initial.voters.contains(&me) && voters.contains(&me))
-            || (member.version < JOINS && (voters.contains(&me) || voters.contains(&(local.node, None))))
+        initial.voters.contains(&me) && voters.contains(&me)
     }
 
     fn no_place(&self, initial: &InitialConfig, reason: String) -> BootstrapError {

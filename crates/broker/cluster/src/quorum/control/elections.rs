@@ -13,7 +13,7 @@ use futures_lite::future::or;
 use futures_util::future::join_all;
 use metadata::controller::{ElectLeaderError, ElectLeadersOutcome, Election, PartitionName, ReplicaLog, ReplicaReport};
 use metadata::request::{ControllerCall, DescribeReplicas, ElectLeaders, SubmitError};
-use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, level};
+use model::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
 
 use super::Control;
 
@@ -33,7 +33,7 @@ impl Control {
         loop {
             let image = self.node.image();
             let (next, led) = (image.version() + 1, image.leader_counts().values().sum::<usize>());
-            let is_needed = led < image.partition_count() && image.level() >= level::LONGEST_LOG;
+            let is_needed = led < image.partition_count();
             drop(image);
             if is_needed {
                 self.hold_once().await;

@@ -92,8 +92,8 @@ mod tests {
             CreateTopics { topics: vec![topic], validate_only: true }.into(),
             DeleteTopics { topics: vec![TopicRef::Name("t".into()), TopicRef::Id(id)] }.into(),
         ] {
-            let bytes = ControlCalls::encode_question(9, &request, 1).unwrap();
-            assert_eq!(ControlCalls::decode_questions(bytes.into(), 1).unwrap(), [(9, request)]);
+            let bytes = ControlCalls::encode_question(9, &request, 13).unwrap();
+            assert_eq!(ControlCalls::decode_questions(bytes.into(), 13).unwrap(), [(9, request)]);
         }
         let created = CreatedTopic { id, partitions: 3, replication_factor: 1, configs: Default::default() };
         for outcome in [
@@ -101,8 +101,8 @@ mod tests {
             Err(SubmitError::NotController { controller: Some(BrokerId(2)) }),
         ] {
             let answer = Answer { version: 4, outcome };
-            let bytes = ControlCalls::encode_answer(9, answer.clone(), 1);
-            assert_eq!(ControlCalls::decode_answers(bytes.into(), 1, 1).unwrap(), [(9, answer)]);
+            let bytes = ControlCalls::encode_answer(9, answer.clone(), 13);
+            assert_eq!(ControlCalls::decode_answers(bytes.into(), 1, 13).unwrap(), [(9, answer)]);
         }
     }
 

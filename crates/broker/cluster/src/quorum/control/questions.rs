@@ -1,6 +1,5 @@
-//! Questions for any broker, not the controller: which offsets consumers can read in its partitions, for the lag of
-//! consumer groups; how it is, for the status page; what its replicas hold, for unclean elections; how large they
-//! are, for the choice of a data directory; and what time it is.
+//! Questions for any broker, not the controller: how it is, for the status page; what its replicas hold, for unclean
+//! elections; how large they are, for the choice of a data directory; and what time it is.
 //!
 //! *Which core*: metadata.
 //! *Invariants*: these questions have their own connections, so that a broker that does not answer delays no heartbeat.
@@ -10,7 +9,6 @@
 //! alert rules use `up` and `chronik_build_info` instead.
 
 use std::cell::OnceCell;
-use std::ops::Range;
 use std::time::Duration;
 
 use futures_lite::future::{BoxedLocal, or};
@@ -28,8 +26,6 @@ type Lookup<Q, A> = OnceCell<Box<dyn Fn(Q) -> BoxedLocal<A>>>;
 
 #[derive(Default)]
 pub struct Questions {
-    /// For each partition, the log start and the high watermark; `None`: this broker does not lead it.
-    pub readable: Lookup<Vec<PartitionId>, Vec<Option<Range<i64>>>>,
     /// See [`metadata::request::DescribeBroker`].
     pub describe: Lookup<String, Option<String>>,
     /// See [`metadata::request::DescribeReplicas`].
@@ -54,9 +50,6 @@ impl Questions {
     )]
     pub(super) async fn answer(&self, request: Request) -> Result<Reply, Request> {
         Ok(match request {
-            Request::ListReadable(it) if let Some(lookup) = self.readable.get() => {
-                Reply::ListReadable(lookup(it.partitions).await)
-            }
             Request::DescribeBroker(it) if let Some(lookup) = self.describe.get() => {
                 Reply::DescribeBroker(lookup(it.question).await)
             }

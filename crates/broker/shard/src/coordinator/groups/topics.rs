@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use groups::{KnownTopic, Topics, record};
 use metadata::image::Topic;
-use model::{LeaderEpoch, level};
+use model::LeaderEpoch;
 
 use super::GroupCoordinators;
 use crate::context::Context;
@@ -16,8 +16,7 @@ impl Topics for Context {
 
     fn find(&self, id: record::TopicId) -> Option<KnownTopic> {
         let image = self.image();
-        let keeps_hidden =
-            image.level() >= level::SUCCESSORS && !self.config.injected.drop_offsets_of_hidden_topics.is_on();
+        let keeps_hidden = !self.config.injected.drop_offsets_of_hidden_topics.is_on();
         image.topic_known_as(id.into()).filter(|topic| keeps_hidden || !topic.is_hidden()).map(|topic| known(topic))
     }
 

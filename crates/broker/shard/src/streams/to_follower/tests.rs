@@ -15,7 +15,7 @@ const SHORT: Duration = Duration::from_millis(25);
 fn wait_after(events: fn(&StreamToFollower)) -> Option<Duration> {
     let runtime = SimRuntime::new(0);
     let (_, rt) = runtime.new_executor("leader");
-    let stream = StreamToFollower::new(BrokerId(2), BrokerEpoch(1), 0, SendWindow::granted(), Duration::ZERO, true);
+    let stream = StreamToFollower::new(BrokerId(2), BrokerEpoch(1), Duration::ZERO, true);
     let cursor = Cursor { session: 1, leader_epoch: LeaderEpoch(0), next_offset: 0, in_flight_bytes: 0 };
     stream.on_answer(ID, Some(cursor), 1, SessionAnswer::Agreed);
     send(&stream);

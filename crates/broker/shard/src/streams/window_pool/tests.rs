@@ -43,7 +43,7 @@ impl Shard {
     fn connect(&mut self) {
         let (in_flight_bytes, load_bytes, grants, reports) = Default::default();
         self.pool.add(self.leaders.len());
-        self.leaders.push(Leader { window: SendWindow::granted(), in_flight_bytes, load_bytes, grants, reports });
+        self.leaders.push(Leader { window: SendWindow::default(), in_flight_bytes, load_bytes, grants, reports });
         self.grant();
     }
 

@@ -12,20 +12,14 @@ use super::{Access, is_denial, is_on_topics, narrowed};
 use crate::acl::Listed;
 
 impl Access {
-    /// Returns the ACLs that Chronik should have for Kafka's. It has the metadata level `level`, and the ACLs `ours`.
+    /// Returns the ACLs that Chronik should have for Kafka's. It has the ACLs `ours`.
     /// `waiting` are the selected topics that are not promoted.
-    pub(super) fn admit(
-        &mut self,
-        theirs: Listed,
-        ours: &BTreeSet<Acl>,
-        level: u32,
-        waiting: &[&str],
-    ) -> BTreeSet<Acl> {
+    pub(super) fn admit(&mut self, theirs: Listed, ours: &BTreeSet<Acl>, waiting: &[&str]) -> BTreeSet<Acl> {
         let Listed { known: mut acls, unknown } = theirs;
         self.left.extend(unknown.iter().map(|it| format!("ACL ({}): Chronik does not know its codes", it.text)));
         let mut refused = Vec::from_iter(unknown.into_iter().filter_map(|it| it.widest));
         refused.extend(acls.extract_if(.., |acl| {
-            check_acl(acl, level).map_err(|why| self.left.push(format!("ACL ({acl}): {why}"))).is_err()
+            check_acl(acl).map_err(|why| self.left.push(format!("ACL ({acl}): {why}"))).is_err()
         }));
         let unmatched = acls.iter().filter(|acl| acl.is_void() && Host::parse(&acl.host) != Some(Host::Void));
         self.remarks.extend(unmatched.map(|acl| format!("ACL ({acl}) matches no client in Chronik")));
@@ -43,7 +37,7 @@ impl Access {
         acls.extend(self.unless_too_many(by_name.filter(|acl| !lacks_denial(acl))));
         acls.extend(refused.iter().chain(&withheld).filter_map(|acl| {
             let short = Acl { principal: EVERY_PRINCIPAL.to_owned(), host: WILDCARD.to_owned(), ..acl.clone() };
-            [acl.voided(), short.voided()].into_iter().find(|it| check_acl(it, level).is_ok())
+            [acl.voided(), short.voided()].into_iter().find(|it| check_acl(it).is_ok())
         }));
         self.refused_denials = denials;
         acls
@@ -72,15 +66,14 @@ fn may_limit(denial: &Acl, acl: &Acl) -> bool {
 mod tests {
     use auth::acl::Pattern::{Literal, Prefixed};
     use auth::acl::Permission::{Allow, Deny};
-    use model::level::SUBNETS;
 
     use super::super::tests::rule;
     use super::*;
 
-    fn admit(theirs: &[&Acl], ours: &[&Acl], level: u32) -> (Access, BTreeSet<Acl>) {
+    fn admit(theirs: &[&Acl], ours: &[&Acl]) -> (Access, BTreeSet<Acl>) {
         let ([known, ours], mut access) =
             ([theirs, ours].map(|it| it.iter().copied().cloned().collect()), Access::default());
-        let acls = access.admit(Listed { known, unknown: Vec::new() }, &ours, level, &["secret", "shop"]);
+        let acls = access.admit(Listed { known, unknown: Vec::new() }, &ours, &["secret", "shop"]);
         (access, acls)
     }
 
@@ -88,18 +81,17 @@ mod tests {
     fn a_refused_denial_holds_only_its_topics_and_the_permissions_that_it_limits() {
         let (plain, read) = (rule(Deny, Literal, "secret"), rule(Allow, Prefixed, "s"));
         let write = Acl { operation: Operation::Write, ..read.clone() };
-        for (denial, level) in [
-            (Acl { host: "010.0.0.0/8".to_owned(), ..plain.clone() }, SUBNETS),
-            (Acl { host: "10.0.0.0/8".to_owned(), ..plain.clone() }, SUBNETS - 1),
-            (Acl { principal: "Group:guests".to_owned(), ..plain }, SUBNETS),
+        for denial in [
+            Acl { host: "010.0.0.0/8".to_owned(), ..plain.clone() },
+            Acl { principal: "Group:guests".to_owned(), ..plain },
         ] {
-            let (access, acls) = admit(&[&denial, &read, &write], &[], level);
+            let (access, acls) = admit(&[&denial, &read, &write], &[]);
             assert_eq!(acls, [denial.voided(), read.voided(), rule(Allow, Literal, "shop"), write.clone()].into());
             assert_eq!(["secret", "shop"].map(|it| access.obstacle(it).is_some()), [true, false]);
             assert_eq!(access.left.len(), 2);
 
             // An earlier release has copied both.
-            let (access, _) = admit(&[&denial, &read], &[&denial, &read], level);
+            let (access, _) = admit(&[&denial, &read], &[&denial, &read]);
             assert!(access.obstacle("secret").is_some() && access.remarks[0].contains("allows more"));
         }
     }
@@ -109,14 +101,14 @@ mod tests {
         let plain = rule(Allow, Literal, "shop");
         let of_name = Acl { host: "till.example".to_owned(), ..plain.clone() };
         let of_group = Acl { principal: "Group:staff".to_owned(), ..plain };
-        let (access, acls) = admit(&[&of_name, &of_group], &[], SUBNETS);
+        let (access, acls) = admit(&[&of_name, &of_group], &[]);
         assert_eq!((acls, access.remarks.len()), ([of_name, of_group].into(), 2));
     }
 
     #[test]
     fn a_refused_permission_holds_nothing_and_keeps_its_resource_closed() {
         let odd = Acl { principal: format!("User:{}", "n".repeat(600)), ..rule(Allow, Literal, "shop") };
-        let (access, acls) = admit(&[&odd], &[], SUBNETS);
+        let (access, acls) = admit(&[&odd], &[]);
         assert_eq!(Vec::from_iter(acls.iter().map(|it| (&*it.name, it.is_void()))), [("shop", true)]);
         assert_eq!((access.obstacle("shop"), access.left.len()), (None, 1));
     }

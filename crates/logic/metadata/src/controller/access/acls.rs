@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 
 use auth::acl::{Acl, AclFilter, CLUSTER, Host, Permission, ResourceType};
-use model::level;
 
 use super::{AccessError, Count, RECORDS_PER_CHANGE_MAX, check_length, decide_each};
 use crate::change::{AclRecord, Action, Change, ChangeAccess};
@@ -19,7 +18,7 @@ pub fn create_acls(image: &Image, acls: &[Acl]) -> Decision<Vec<Result<(), Acces
     let mut count = Count { what: "ACLs", now: image.acls().len(), max: ACLS_MAX };
     let mut created = BTreeSet::new();
     let create = |acl: &Acl, records: &mut Vec<AclRecord>| {
-        check_acl(acl, image.level()).map_err(AccessError::InvalidRequest)?;
+        check_acl(acl).map_err(AccessError::InvalidRequest)?;
         if !image.acls().contains(acl) && !created.contains(acl) {
             count.change(1, 0)?;
             created.insert(acl.clone());
@@ -27,11 +26,11 @@ pub fn create_acls(image: &Image, acls: &[Acl]) -> Decision<Vec<Result<(), Acces
         }
         Ok(())
     };
-    decide_each(image, acls, create, |acls_created| ChangeAccess { acls_created, ..ChangeAccess::default() })
+    decide_each(acls, create, |acls_created| ChangeAccess { acls_created, ..ChangeAccess::default() })
 }
 
-/// Says why a cluster at this metadata level refuses the ACL.
-pub fn check_acl(acl: &Acl, level: u32) -> Result<(), String> {
+/// Says why the ACL is refused.
+pub fn check_acl(acl: &Acl) -> Result<(), String> {
     check_length("resource name", &acl.name)?;
     check_length("principal", &acl.principal)?;
     check_length("host", &acl.host)?;
@@ -46,11 +45,11 @@ pub fn check_acl(acl: &Acl, level: u32) -> Result<(), String> {
             acl.principal.escape_debug()
         ))
     } else {
-        check_clients(acl, level)
+        check_clients(acl)
     }
 }
 
-fn check_clients(acl: &Acl, level: u32) -> Result<(), String> {
+fn check_clients(acl: &Acl) -> Result<(), String> {
     // A permission for no client exposes nothing, and Kafka stores it too.
     let is_denial = acl.permission == Permission::Deny;
     match Host::parse(&acl.host) {
@@ -63,18 +62,14 @@ fn check_clients(acl: &Acl, level: u32) -> Result<(), String> {
             "The host {:?} must be `*`, an IP address, or a subnet in the form 10.0.0.0/8 or 2001:db8::/32.",
             acl.host
         )),
-        Some(Host::Subnet { .. }) if level < level::SUBNETS => Err(format!(
-            "A subnet needs the metadata level {}: upgrade every broker, see docs/operate/brokers.md#upgrading.",
-            level::SUBNETS
-        )),
         Some(_) => Ok(()),
     }
 }
 
-/// The changes that must precede [`level::SUBNETS`], so that an upgrade gives no client a new right.
-pub(crate) fn void_ignored_permissions(image: &Image) -> Vec<Change> {
+/// Voids the permissions that old releases have ignored, so that an upgrade gives no client a new right.
+pub(crate) fn void_subnet_permissions(image: &Image) -> Vec<Change> {
     let acls = image.acls();
-    let ignored = Vec::from_iter(acls.iter().filter(|acl| acl.permission == Permission::Allow && acls.ignores(acl)));
+    let ignored = Vec::from_iter(acls.iter().filter(|acl| acl.permission == Permission::Allow && acl.has_subnet()));
     let change = |acls: &[&Acl]| {
         let (acls_created, acls_deleted) =
             acls.iter().map(|it| (AclRecord::of(&it.voided()), AclRecord::of(it))).unzip();
@@ -102,5 +97,5 @@ pub fn delete_acls(image: &Image, filters: &[AclFilter]) -> Decision<Vec<Result<
         records.extend(matched.iter().filter(|acl| deleted.insert(Acl::clone(acl))).map(|acl| AclRecord::of(acl)));
         Ok(matched.into_iter().cloned().collect())
     };
-    decide_each(image, filters, delete, |acls_deleted| ChangeAccess { acls_deleted, ..ChangeAccess::default() })
+    decide_each(filters, delete, |acls_deleted| ChangeAccess { acls_deleted, ..ChangeAccess::default() })
 }

@@ -45,7 +45,7 @@ pub fn alter_credentials(
         records.push(CredentialRecord::of(user, *hash, credential.as_ref()));
         Ok(())
     };
-    decide_each(image, alterations, alter, |credentials| ChangeAccess { credentials, ..ChangeAccess::default() })
+    decide_each(alterations, alter, |credentials| ChangeAccess { credentials, ..ChangeAccess::default() })
 }
 
 impl CredentialAlteration {

@@ -3,7 +3,6 @@
 //! *Which core*: metadata. Pure.
 
 use auth::quota::{Entity, Name, Rate};
-use model::level;
 use serde::{Deserialize, Serialize};
 
 use super::{AccessError, Count, check_length, decide_each};
@@ -19,26 +18,10 @@ pub struct QuotaAlteration {
     pub rates: Vec<(Rate, Option<u64>)>,
 }
 
-impl QuotaAlteration {
-    /// Leaves only the rates that every broker knows. Removing another is no error: Strimzi names all in every change.
-    pub fn at_level(mut self, level: u32) -> Result<QuotaAlteration, String> {
-        let is_known = |rate: &Rate| rate.is_of_bytes() || level >= level::WORK_QUOTAS;
-        if let Some((rate, _)) = self.rates.iter().find(|(rate, value)| !is_known(rate) && value.is_some()) {
-            let (key, needed) = (rate.key(), level::WORK_QUOTAS);
-            return Err(format!(
-                "{key} needs the metadata level {needed}: upgrade every broker, see docs/operate/brokers.md#upgrading."
-            ));
-        }
-        self.rates.retain(|(rate, _)| is_known(rate));
-        Ok(self)
-    }
-}
-
 pub fn alter_quotas(image: &Image, alterations: &[QuotaAlteration]) -> Decision<Vec<Result<(), AccessError>>> {
     let twice = duplicates(alterations.iter().map(|alteration| &alteration.entity));
     let mut count = Count { what: "quotas", now: image.quotas().len(), max: QUOTAS_MAX };
     let alter = |alteration: &QuotaAlteration, records: &mut Vec<QuotaRecord>| {
-        let alteration = &alteration.clone().at_level(image.level()).map_err(AccessError::InvalidRequest)?;
         let QuotaAlteration { entity, rates } = alteration;
         if twice.contains(entity) {
             return Err(AccessError::InvalidRequest("Ignoring duplicate entity".to_owned()));
@@ -51,7 +34,7 @@ pub fn alter_quotas(image: &Image, alterations: &[QuotaAlteration]) -> Decision<
         records.extend(changed.map(|(rate, value)| QuotaRecord::of(entity, *rate, *value)));
         Ok(())
     };
-    decide_each(image, alterations, alter, |quotas| ChangeAccess { quotas, ..ChangeAccess::default() })
+    decide_each(alterations, alter, |quotas| ChangeAccess { quotas, ..ChangeAccess::default() })
 }
 
 fn check(QuotaAlteration { entity, rates }: &QuotaAlteration) -> Result<(), String> {

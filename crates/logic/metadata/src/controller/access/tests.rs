@@ -2,20 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use auth::acl::{Acl, AclFilter, Client, Operation, Pattern, PatternFilter, Permission, ResourceType, Verdict};
+use auth::acl::{Acl, AclFilter, Operation, Pattern, PatternFilter, Permission, ResourceType};
 use auth::credential::{Credential, ScramHash};
 use auth::quota::{Entity, Name, Quota, Rate};
 use model::BrokerId;
 
 use super::*;
-use crate::change::{AclRecord, SetFeature};
-use crate::controller::tests::{image_of, register_and_unfence};
-use crate::controller::{Build, raise_level, raise_level_if_due};
-
-fn at_level(level: u32) -> Image {
-    let raise = Change::new(Action::SetFeature(SetFeature { name: level::FEATURE.to_owned(), level }));
-    image_of(3).apply(1, &raise).unwrap().0
-}
+use crate::controller::tests::image_of;
+use crate::image::Image;
 
 /// Decides, and applies the changes as another broker would read them.
 fn run<I, T>(image: &mut Image, decide: fn(&Image, &[I]) -> Decision<T>, items: &[I]) -> T {
@@ -59,30 +53,20 @@ fn quota(user: &str, client_id: &str, value: Option<u64>) -> QuotaAlteration {
 }
 
 #[test]
-fn nothing_is_stored_while_an_earlier_build_may_run() {
-    let before = at_level(level::SECURITY - 1);
-    let mut image = before.clone();
-    assert_errors(run(&mut image, create_acls, &[acl(Pattern::Literal, "t")]), &["metadata level is 7"]);
-    assert_errors(run(&mut image, alter_credentials, &[user("alice", Some(4096))]), &["metadata level is 7"]);
-    assert_errors(run(&mut image, alter_quotas, &[quota("alice", "-", Some(1))]), &["metadata level is 7"]);
-    assert_eq!(image, before);
-}
-
-#[test]
 fn snapshots_and_recoveries_keep_credentials_acls_and_quotas() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     run(&mut image, create_acls, &[acl(Pattern::Literal, "t"), acl(Pattern::Prefixed, "t")]);
     run(&mut image, alter_credentials, &[user("alice", Some(4096))]);
     run(&mut image, alter_quotas, &[quota("*", "", Some(1)), quota("-", "*", Some(2))]);
     assert_eq!(Image::from_bytes(&image.to_bytes()).unwrap(), image);
     let recovered = image.recovered(2, &BTreeSet::from([BrokerId(2), BrokerId(3)])).unwrap();
-    assert_eq!((recovered.acls().len(), recovered.quotas().len(), recovered.level()), (2, 2, level::SECURITY));
+    assert_eq!((recovered.acls().len(), recovered.quotas().len()), (2, 2));
     assert_eq!(recovered.credential("alice", ScramHash::Sha256), user("alice", Some(4096)).credential.as_ref());
 }
 
 #[test]
 fn an_invalid_acl_does_not_affect_the_others_and_a_repeated_one_succeeds() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     let good = acl(Pattern::Literal, "t");
     let acls = [
         good.clone(),
@@ -103,41 +87,14 @@ fn a_denial_or_subnet_that_a_broker_would_ignore_is_refused() {
     let denial = |host: &str| Acl { host: host.to_owned(), permission: Permission::Deny, ..acl(Pattern::Literal, "t") };
     let of_group = Acl { principal: "Group:guests".to_owned(), ..denial("*") };
     let acls = [denial("10.0.0.0/8"), denial("10.0.0.0/33"), denial("localhost"), of_group.voided(), of_group];
-    for (level, of_subnet) in [(level::SUBNETS - 1, "metadata level 10"), (level::SUBNETS, "")] {
-        assert_errors(create_acls(&at_level(level), &acls).outcome, &[of_subnet, "The host", "The host", "", "User:"]);
-        let permissions = acls.clone().map(|acl| Acl { permission: Permission::Allow, ..acl });
-        assert_errors(create_acls(&at_level(level), &permissions).outcome, &[of_subnet, "The host", "", "", ""]);
-    }
-}
-
-#[test]
-fn an_upgrade_enforces_the_stored_denials_of_subnets_and_none_of_their_permissions() {
-    let apply = |image: Image, change: Change| image.apply(image.version() + 1, &change).unwrap().0;
-    let permission = Acl { host: "10.0.0.0/8".to_owned(), ..acl(Pattern::Literal, "allowed") };
-    let denial = Acl { permission: Permission::Deny, name: "denied".to_owned(), ..permission.clone() };
-    let check = |image: &Image, expected: [Verdict<'_>; 2]| {
-        assert_eq!(Image::from_bytes(&image.to_bytes()).unwrap().acls(), image.acls());
-        let client = Client { principal: "User:alice", host: [10, 0, 0, 1].into() };
-        let decide = |name| image.acls().decide(client, Operation::Read, ResourceType::Topic, name);
-        assert_eq!(["allowed", "denied"].map(decide), expected);
-    };
-    let stored = ChangeAccess { acls_created: [&permission, &denial].map(AclRecord::of).into(), ..Default::default() };
-    let old = apply(register_and_unfence(at_level(level::SUBNETS - 1), 3), Change::new(Action::ChangeAccess(stored)));
-    check(&old, [Verdict::NoMatch; 2]);
-
-    let builds = [1, 2, 3].map(|id| (BrokerId(id), Build { level: level::SUBNETS, holds_upgrade: false })).into();
-    let by_hand = raise_level(&old, level::SUBNETS, &builds).changes.into_iter().fold(old.clone(), apply);
-    let steps = std::iter::successors(Some(old), |it| Some(apply(it.clone(), raise_level_if_due(it, &builds)?)));
-    for mut image in [by_hand, steps.last().unwrap()] {
-        check(&image, [Verdict::NoMatch, Verdict::Denied(&denial)]);
-        run(&mut image, create_acls, std::slice::from_ref(&permission));
-        check(&image, [Verdict::Allowed(&permission), Verdict::Denied(&denial)]);
-    }
+    assert_errors(create_acls(&image_of(3), &acls).outcome, &["", "The host", "The host", "", "User:"]);
+    let permissions = acls.map(|acl| Acl { permission: Permission::Allow, ..acl });
+    assert_errors(create_acls(&image_of(3), &permissions).outcome, &["", "The host", "", "", ""]);
 }
 
 #[test]
 fn each_filter_lists_what_it_deletes() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     let acls = [("*", Pattern::Literal), ("ab", Pattern::Literal), ("a", Pattern::Prefixed), ("b", Pattern::Prefixed)];
     let acls = acls.map(|(name, pattern)| acl(pattern, name));
     run(&mut image, create_acls, &acls);
@@ -149,7 +106,7 @@ fn each_filter_lists_what_it_deletes() {
 
 #[test]
 fn large_requests_are_split_into_changes_and_larger_ones_refused() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     let largest = |number: usize| {
         let text = format!("User:{number:0width$}", width = ACCESS_NAME_BYTES_MAX - 5);
         Acl { principal: text.clone(), host: format!("void({})", &text[6..]), ..acl(Pattern::Literal, &text) }
@@ -174,7 +131,7 @@ fn a_full_cluster_still_replaces_and_deletes() {
 
 #[test]
 fn credentials_are_checked_replaced_and_deleted() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     let asked = [("a", 4096), ("b", 4095), ("c", 16385), ("", 4096), ("d", 4096), ("d", 8192), ("e", 16384)];
     let results = run(&mut image, alter_credentials, &asked.map(|(name, count)| user(name, Some(count))));
     assert_errors(results, &["", "Too few", "Too many", "must not be empty", "twice", "twice", ""]);
@@ -186,7 +143,7 @@ fn credentials_are_checked_replaced_and_deleted() {
 
 #[test]
 fn no_debug_output_shows_a_credential() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     let asked = [user("alice", Some(4096))];
     let decision = alter_credentials(&image, &asked);
     run(&mut image, alter_credentials, &asked);
@@ -196,7 +153,7 @@ fn no_debug_output_shows_a_credential() {
 
 #[test]
 fn the_most_specific_quota_counts_and_says_who_shares_it() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     let order = [("u", "c"), ("u", "*"), ("u", "-"), ("*", "c"), ("*", "*"), ("*", "-"), ("-", "c"), ("-", "*")];
     let all: Vec<_> = order.iter().zip(1..).map(|((user, id), value)| quota(user, id, Some(value))).collect();
     run(&mut image, alter_quotas, &all);
@@ -212,7 +169,7 @@ fn the_most_specific_quota_counts_and_says_who_shares_it() {
 
 #[test]
 fn invalid_quotas_are_refused() {
-    let mut image = at_level(level::SECURITY);
+    let mut image = image_of(3);
     let repeated = QuotaAlteration { rates: vec![(Rate::Consume, None); 2], ..quota("b", "-", None) };
     let asked =
         [quota("-", "-", Some(1)), quota("a", "-", Some(0)), repeated, quota("c", "-", None), quota("c", "-", None)];
@@ -228,8 +185,7 @@ fn quotas_of_work_keep_their_fractions_and_can_only_be_removed_below_their_level
             rates: vec![(rate, value.map(|it| rate.encode(it)))],
             ..quota(user, "-", None)
         });
-        assert_errors(run(&mut at_level(level::WORK_QUOTAS - 1), alter_quotas, &asked), &["level 9", "", "level 9"]);
-        let mut image = at_level(level::WORK_QUOTAS);
+        let mut image = image_of(3);
         assert_errors(run(&mut image, alter_quotas, &asked), &["", "", "greater than 0"]);
         assert_eq!(Image::from_bytes(&image.to_bytes()).unwrap().quotas().find(rate, "a", "").unwrap().value, 0.1);
     }

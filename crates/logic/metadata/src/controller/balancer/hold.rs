@@ -4,7 +4,7 @@
 //! *Why* a move holds the whole cluster: otherwise the balancer would refill a broker that the operator has just emptied.
 //! *Why* a pin holds one topic, and outlasts new brokers: monitors place their own topic, and restore it at each round.
 
-use model::{Id, level};
+use model::Id;
 
 use super::MODE;
 use crate::change::{Action, Change, HoldBalancer};
@@ -38,28 +38,17 @@ pub fn hold_balancer(image: &Image, request: &Request, decision: &Decision<Reply
             }
         }
     }
-    let is_new = image.level() >= level::BALANCE && (hold.is_held != was_held || !hold.unpinned.is_empty());
+    let is_new = hold.is_held != was_held || !hold.unpinned.is_empty();
     is_new.then(|| Change::new(Action::HoldBalancer(hold)))
 }
 
-/// Whether the request changes replicas that no pin protects.
+/// Whether the request moves replicas that no pin protects.
 fn assigns_by_hand(image: &Image, request: &Request, decision: &Decision<Reply>) -> bool {
-    let lacks_pins = image.level() < level::CHOICES;
-    match (request, &decision.outcome) {
-        (Request::ReassignPartitions(_), _) => decision.changes.iter().any(|change| {
-            let Some(Action::ChangePartitions(changed)) = &change.action else { return false };
-            changed.partitions.iter().any(|it| image.topic(it.topic_id.into()).is_some_and(|topic| !topic.is_pinned))
-        }),
-        (Request::CreateTopics(create), Reply::CreateTopics(results)) if lacks_pins && !create.validate_only => {
-            create.topics.iter().any(|topic| !topic.assignments.is_empty() && has_succeeded(results, &topic.name))
-        }
-        (Request::CreatePartitions(create), Reply::CreatePartitions(results))
-            if lacks_pins && !create.validate_only =>
-        {
-            create.topics.iter().any(|topic| topic.assignments.is_some() && has_succeeded(results, &topic.name))
-        }
-        _ => false,
-    }
+    let moves_unpinned = |change: &Change| {
+        let Some(Action::ChangePartitions(changed)) = &change.action else { return false };
+        changed.partitions.iter().any(|it| image.topic(it.topic_id.into()).is_some_and(|topic| !topic.is_pinned))
+    };
+    matches!(request, Request::ReassignPartitions(_)) && decision.changes.iter().any(moves_unpinned)
 }
 
 fn has_succeeded<K: PartialEq, T, E>(results: &[(K, Result<T, E>)], key: &K) -> bool {

@@ -2,13 +2,12 @@
 //!
 //! *Invariants*: the lists are bounded. Released tools read this as JSON, so its fields keep their names.
 
-use model::{BrokerId, PartitionId, level};
+use model::{BrokerId, PartitionId};
 use serde::{Deserialize, Serialize};
 
 use super::Mode;
 use super::planner::{Circumstances, Goal, Move, Plan};
 use crate::image::Image;
-use crate::request::wire::Since;
 
 const LISTED_MAX: usize = 1000;
 
@@ -17,14 +16,14 @@ pub struct BalanceReport {
     pub mode: Mode,
     /// Why the balancer does less than its mode allows.
     pub restrained: Option<String>,
-    /// Whether an assignment by hand has paused it. An earlier build does not say.
-    #[serde(default, with = "Since::<9>")]
+    /// Whether an assignment by hand has paused it.
+    #[serde(default)]
     pub is_held: Option<bool>,
     pub draining: Vec<BrokerId>,
-    #[serde(default, with = "Since::<13>")]
+    #[serde(default)]
     pub demoted: Vec<BrokerId>,
     /// The first of the topics whose replicas a client has chosen.
-    #[serde(default, with = "Since::<13>")]
+    #[serde(default)]
     pub pinned: Vec<String>,
     /// True until there is a plan for the present brokers and settings. The lists are empty meanwhile.
     pub is_planning: bool,
@@ -83,7 +82,7 @@ impl BalanceReport {
             draining: image.brokers().keys().copied().filter(|broker| image.is_draining(*broker)).collect(),
             demoted: image.brokers().keys().copied().filter(|broker| image.is_demoted(*broker)).collect(),
             pinned: pinned.take(LISTED_MAX).map(|topic| topic.name.to_string()).collect(),
-            is_planning: plan.is_none() && image.level() >= level::BALANCE && image.brokers().len() > 1,
+            is_planning: plan.is_none() && image.brokers().len() > 1,
             move_count: moves.len() as u64,
             move_bytes: bytes(moves),
             advised_count: advice.len() as u64,
@@ -97,9 +96,6 @@ impl BalanceReport {
 
 fn restraint(image: &Image, circumstances: &Circumstances) -> Option<String> {
     match circumstances.absent() {
-        _ if image.level() < level::BALANCE => {
-            Some(format!("nothing is planned until the metadata level is {}", level::BALANCE))
-        }
         _ if image.brokers().len() == 1 => Some("a single broker has nothing to balance".to_owned()),
         _ if circumstances.mode() == Mode::Off => None,
         Some(broker) => Some(format!("balancing waits for broker {}", broker.0)),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use model::level;
 use serde::{Deserialize, Serialize};
 
 use crate::image::Image;
@@ -70,8 +69,7 @@ impl BalancerSettings {
     /// The settings in force.
     pub(in crate::controller) fn under(self, image: &Image) -> BalancerSettings {
         let changed = |name| Some(image.broker_configs(None)?.get(name)?.trim());
-        // The operators of an older cluster have not chosen a balancer, and their assignments are not marked as theirs.
-        let default = if image.created_level() >= level::BALANCE { Mode::On } else { Mode::Advise };
+        let default = if image.was_created_with_balancer() { Mode::On } else { Mode::Advise };
         let absence_ms = changed(ABSENCE).and_then(|ms| ms.parse::<i64>().ok());
         BalancerSettings {
             mode: Some(changed(MODE).and_then(Mode::named).or(self.mode).unwrap_or(default)),

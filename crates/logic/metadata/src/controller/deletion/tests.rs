@@ -3,7 +3,6 @@
 use uuid::Uuid;
 
 use super::*;
-use crate::change::SetFeature;
 use crate::controller::tests::{image_of, register_and_unfence, rules};
 use crate::controller::{CONSUMER_OFFSETS, NewTopic, OffsetsTopic, create_offsets_topic, create_topics, fence_brokers};
 use crate::limits;
@@ -15,15 +14,14 @@ fn id(number: u64) -> TopicId {
 }
 
 impl Cluster {
-    fn at_level(level: u32) -> Cluster {
-        Cluster::of(1, level)
+    fn of(brokers: i32) -> Cluster {
+        let mut cluster = Cluster(register_and_unfence(image_of(brokers), brokers));
+        cluster.raise();
+        cluster
     }
 
-    fn of(brokers: i32, level: u32) -> Cluster {
-        let mut cluster = Cluster(register_and_unfence(image_of(brokers), brokers));
-        let feature = SetFeature { name: level::FEATURE.to_owned(), level };
-        cluster.decide(|_| Decision::propose((), Action::SetFeature(feature)));
-        cluster
+    fn raise(&mut self) {
+        self.decide(|image| Decision { outcome: (), changes: crate::controller::raise_old_metadata(image) });
     }
 
     fn decide<T>(&mut self, decide: impl FnOnce(&Image) -> Decision<T>) -> T {
@@ -69,7 +67,7 @@ impl Cluster {
 
 #[test]
 fn a_hidden_topic_is_gone_for_clients_and_returns_as_it_was() {
-    let mut cluster = Cluster::at_level(level::UNDELETE);
+    let mut cluster = Cluster::of(1);
     cluster.create("t", 1);
     let before = cluster.0.topic(id(1)).unwrap().clone();
     cluster.hide("t");
@@ -95,7 +93,7 @@ fn a_hidden_topic_is_gone_for_clients_and_returns_as_it_was() {
 #[test]
 fn the_leader_epochs_of_a_name_never_fall() {
     use crate::controller::{PartitionIncrease, create_partitions};
-    let mut cluster = Cluster::at_level(level::SUCCESSORS);
+    let mut cluster = Cluster::of(1);
     cluster.create("t", 1);
     let first = cluster.epoch("t", 0);
     cluster.hide("t");
@@ -120,7 +118,7 @@ fn the_leader_epochs_of_a_name_never_fall() {
 #[test]
 fn an_adopted_log_begins_above_the_leader_epochs_of_its_name() {
     use crate::controller::{AdoptedLog, adopt_log};
-    let mut cluster = Cluster::at_level(level::SUCCESSORS);
+    let mut cluster = Cluster::of(1);
     for number in [1, 2] {
         cluster.create("t", number);
         cluster.hide("t");
@@ -132,7 +130,7 @@ fn an_adopted_log_begins_above_the_leader_epochs_of_its_name() {
 
 #[test]
 fn an_id_never_stands_for_another_name() {
-    let mut cluster = Cluster::at_level(level::SUCCESSORS);
+    let mut cluster = Cluster::of(1);
     cluster.create("t", 1);
     for (number, [before, after]) in [(1, ["t", "u"]), (101, ["u", "t"])] {
         cluster.hide(before);
@@ -147,22 +145,18 @@ fn an_id_never_stands_for_another_name() {
 }
 
 #[test]
-fn an_unfinished_upgrade_records_no_listing() {
-    let mut cluster = Cluster::at_level(level::SUCCESSORS - 1);
+fn a_topic_that_was_hidden_at_an_old_level_gets_its_floor_with_the_raise() {
+    let mut cluster = Cluster(register_and_unfence(image_of(1), 1));
     cluster.create("t", 1);
     cluster.hide("t");
-    cluster.create("t", 2);
-    cluster.undelete(1, "u").unwrap();
-    assert!(cluster.0.topics().all(|topic| topic.listing.recorded().is_none()) && cluster.0.epoch_floor("t") == 0);
-    cluster.hide("t");
-    let feature = SetFeature { name: level::FEATURE.to_owned(), level: level::SUCCESSORS };
-    cluster.decide(|_| Decision::propose((), Action::SetFeature(feature)));
+    assert_eq!(cluster.0.epoch_floor("t"), 0);
+    cluster.raise();
     assert!(cluster.0.epoch_floor("t") > 1);
 }
 
 #[test]
 fn topics_of_the_same_name_share_nothing() {
-    let mut cluster = Cluster::at_level(level::UNDELETE);
+    let mut cluster = Cluster::of(1);
     let long = "x".repeat(249);
     for (name, first) in [("t", 1), (long.as_str(), 4)] {
         for number in first..first + 3 {
@@ -184,22 +178,19 @@ fn topics_of_the_same_name_share_nothing() {
 }
 
 #[test]
-fn internal_topics_and_those_of_an_unfinished_upgrade_are_not_hidden() {
-    let mut old = Cluster::at_level(level::UNDELETE - 1);
-    old.create("t", 1);
-    old.hide("t");
-    let mut new = Cluster::at_level(level::UNDELETE);
+fn internal_topics_are_not_hidden() {
+    let mut cluster = Cluster::of(1);
     let offsets = OffsetsTopic { partitions: 1, replication_factor: 1, segment_bytes: 1 << 20 };
-    assert_eq!(new.decide(|image| create_offsets_topic(image, &offsets, id(1), &rules())), Ok(()));
-    new.hide(CONSUMER_OFFSETS);
-    assert_eq!((old.0.topics().count(), new.0.topics().count()), (0, 0));
+    assert_eq!(cluster.decide(|image| create_offsets_topic(image, &offsets, id(1), &rules())), Ok(()));
+    cluster.hide(CONSUMER_OFFSETS);
+    assert_eq!(cluster.0.topics().count(), 0);
 }
 
 #[test]
 fn the_oldest_hidden_topics_give_way_to_new_partitions() {
     let rules = Rules { memory_bytes: 64 << 20, ..rules() };
     let third = i32::try_from(limits::partitions_bytes(rules.memory_bytes) / limits::REPLICA_BYTES / 3).unwrap();
-    let mut cluster = Cluster::at_level(level::UNDELETE);
+    let mut cluster = Cluster::of(1);
     for number in 1..=4 {
         cluster.create_within(&rules, "t", number, third);
         cluster.hide("t");
@@ -209,7 +200,7 @@ fn the_oldest_hidden_topics_give_way_to_new_partitions() {
 
 #[test]
 fn a_broker_is_removed_with_the_hidden_topics_that_only_it_has_or_not_at_all() {
-    let mut cluster = Cluster::at_level(level::UNDELETE);
+    let mut cluster = Cluster::of(1);
     cluster.create("t", 1);
     cluster.hide("t");
     _ = cluster.decide(|image| without_hidden_replicas(image, BrokerId(1), &rules(), |_| Decision::nothing(Ok(()))));
@@ -221,7 +212,7 @@ fn a_broker_is_removed_with_the_hidden_topics_that_only_it_has_or_not_at_all() {
 
 #[test]
 fn a_removal_waits_for_the_other_replica_of_a_hidden_topic() {
-    let mut cluster = Cluster::of(2, level::UNDELETE);
+    let mut cluster = Cluster::of(2);
     let topic = NewTopic { name: "t".into(), partitions: 1, replication_factor: 2, ..NewTopic::default() };
     cluster.decide(|image| create_topics(image, &[topic], &[id(1)], &rules()));
     cluster.hide("t");

@@ -1,5 +1,7 @@
 //! Tests of the decisions about members, voters and the metadata level.
 
+use model::level;
+
 use super::super::tests::transcripts::rules;
 use super::super::tests::{self, image_of, register_and_unfence};
 use super::super::{Build, fence_brokers, heartbeat, raise_level, raise_level_if_due, set_vote};
@@ -20,7 +22,7 @@ impl Cluster {
         let mut cluster = Cluster { image: register_and_unfence(image_of(voters), voters), silent: Vec::new() };
         cluster.apply(&[Change::new(Action::SetFeature(SetFeature {
             name: level::FEATURE.into(),
-            level: level::MEMBERS,
+            level: level::OLDEST,
         }))]);
         for node in 1..=voters {
             let bind = voters::bind_voter(&cluster.image, BrokerId(node), registration(node).directory_id);
@@ -98,11 +100,9 @@ impl Cluster {
         self.take(unregister_broker(&self.image, &self.quorum(), BrokerId(node), &rules()))
     }
 
-    /// At the newest level, with a broker in each of these racks, from 1 on.
+    /// With a broker in each of these racks, from 1 on.
     fn in_racks(voters: i32, racks: &[&str]) -> Cluster {
         let mut cluster = Cluster::of(voters);
-        let newest = SetFeature { name: level::FEATURE.into(), level: level::VOTER_GOAL };
-        cluster.apply(&[Change::new(Action::SetFeature(newest))]);
         (1..).zip(racks).for_each(|(node, rack)| cluster.start_in(node, rack));
         cluster
     }
@@ -359,10 +359,11 @@ fn the_seats_of_brokers_that_a_recovery_has_lost_are_inherited() {
     }
 }
 
+/// The image is at a lower level than any real one, because this build knows only one.
 #[test]
 fn a_held_upgrade_and_a_dead_broker_keep_the_level_until_the_operator_raises_it() {
     let image = register_and_unfence(image_of(3), 3);
-    let new = Build { level: level::NEWEST, holds_upgrade: false };
+    let new = Build { level: level::NEWEST, holds_upgrade: false, serves_old_levels: false };
     let with_third = |third| [(BrokerId(1), new), (BrokerId(2), new), (BrokerId(3), third)].into();
     let (held, old) = (with_third(Build { holds_upgrade: true, ..new }), with_third(Build { level: 1, ..new }));
     assert!(raise_level_if_due(&image, &with_third(new)).is_some());

@@ -11,11 +11,11 @@ use std::time::Duration;
 use model::injected::InjectedFaults;
 use model::{
     BrokerEpoch, BrokerId, IsrMember, IsrProposal, LeaderEpoch, LostReplica, PartitionEpoch, PartitionId, StepDown,
-    TopicId, level,
+    TopicId,
 };
 use uuid::Uuid;
 
-use crate::change::{ConfigOwner, CreateTopics, PartitionChange, PartitionRecord, SetFeature, TopicRecord};
+use crate::change::{ConfigOwner, CreateTopics, PartitionChange, PartitionRecord, TopicRecord};
 use crate::controller::*;
 use crate::image::{Delta, Image};
 
@@ -89,10 +89,6 @@ impl Stage {
             "create" => self.create(&items),
             "create_offsets" => self.create_offsets(),
             "create_transactions" => self.create_transactions(),
-            "compact_offsets" => {
-                let changes = compact_offsets_topic(&self.image).into_iter().collect();
-                self.conclude(Decision { outcome: String::new(), changes })
-            }
             // Creates an ordinary topic of any name, as the first release did when a client named one.
             "named" => {
                 let id = self.next_id().into();
@@ -104,10 +100,6 @@ impl Stage {
                     String::new(),
                     Action::CreateTopics(CreateTopics { topics: vec![topic] }),
                 ))
-            }
-            "level" => {
-                let feature = SetFeature { name: level::FEATURE.to_owned(), level: rest.parse().unwrap() };
-                self.conclude(Decision::propose(String::new(), Action::SetFeature(feature)))
             }
             "delete" => self.delete(&items),
             "grow" => self.grow(&items),
@@ -570,13 +562,12 @@ pub(crate) fn rules() -> Rules {
         replication_factor_default: 1,
         min_insync_replicas_default: 1,
         changed: Default::default(),
-        asks_replicas: false,
         session: Duration::from_secs(2),
         balance_interval: None,
         balancer: balancer::BalancerSettings::OFF,
         memory_bytes: u64::MAX,
         check_topic_config: check,
-        check_topic_configs: |configs, _| match configs.len() {
+        check_topic_configs: |configs| match configs.len() {
             3.. if !configs.contains_key("segment.bytes")
                 || !configs.contains_key("unclean.leader.election.enable") =>
             {

@@ -29,7 +29,7 @@ fn tier(number: u64, [start_offset, local_start_offset, end_offset]: [i64; 3]) -
 fn rules() -> Rules {
     Rules {
         check_topic_config: |_, _| Ok(()),
-        check_topic_configs: |_, _| Ok(()),
+        check_topic_configs: |_| Ok(()),
         check_broker_config: |_, _| Ok(()),
         ..crate::controller::tests::rules()
     }
@@ -52,8 +52,7 @@ impl Cluster {
     /// Two brokers with the same store, and the tiered topic `t1`.
     fn new() -> Cluster {
         let mut cluster = Cluster(register_and_unfence(image_of(2), 2));
-        assert_refused(cluster.create(1, ON, None), "upgrade");
-        let feature = SetFeature { name: level::FEATURE.to_owned(), level: level::TIERING };
+        let feature = SetFeature { name: level::FEATURE.to_owned(), level: level::OLDEST };
         cluster.decide(|_| Decision::propose((), Action::SetFeature(feature)));
         cluster.declare(1, "remote-storage=file:///a log.retention.ms=100");
         assert_refused(cluster.create(1, ON, None), "broker 2 has not reported");

@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use metadata::image::History;
-use model::level;
 use storage::disk::sim_block_on;
 
 use super::*;
 use crate::peer::hello::{Dismissal, Refusal};
 use crate::peer::status::{EntryId, NodeStatus};
-use crate::peer::supported::Supported;
 use crate::raft_log::recovery::Survivor;
 
 /// Longer than any election.
@@ -24,10 +22,8 @@ impl Group {
         let mut group = Group::new(seed, 1_000);
         let leader = group.elect();
         for broker in 0..3 {
-            group.members[leader].node.as_ref().unwrap().check_level(BrokerId(broker), &Supported::OURS).unwrap();
             group.join(leader, broker);
         }
-        group.run_until(|group| group.image(leader).level() >= level::HISTORIES);
         group.create(leader, "shared");
         group.run_until(Group::all_alike);
         for member in 0..3 {
