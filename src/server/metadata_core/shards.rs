@@ -32,7 +32,6 @@ pub(super) async fn begin(
     directories: &Rc<Directories>,
     node: &Node,
     session: &Session,
-    may_lack_oldest_markers: bool,
 ) -> Result<Arc<Image>, String> {
     let recovered_by = node.image();
     let mut recovered = directories.recover(&recovered_by).await?;
@@ -43,7 +42,7 @@ pub(super) async fn begin(
     let image = node.image();
     directories.settle(&image, &missing, &mut recovered).await?;
     directories.note_refills(&recovered).await;
-    begin_shards(setup, mesh, node, &image, &mut recovered, may_lack_oldest_markers).await?;
+    begin_shards(setup, mesh, node, &image, &mut recovered).await?;
     for Recovered { data_dir, loaded, replayed, .. } in recovered {
         let generations = (loaded.generation, replayed.generation);
         world.rt.spawn(take_over(directories.clone(), data_dir, mesh.clone(), setup.shards, generations));
@@ -64,7 +63,6 @@ async fn begin_shards(
     node: &Node,
     image: &Arc<Image>,
     recovered: &mut [Recovered],
-    may_lack_oldest_markers: bool,
 ) -> Result<(), String> {
     let map = ShardMap::local(image, setup.config.process.node_id, setup.shards);
     let shard_of = |id| map.shard_of(id, image.partition(id)).0;
@@ -86,10 +84,7 @@ async fn begin_shards(
         }
     }
     let begins = by_shard.into_iter().enumerate().map(|(shard, dirs)| {
-        mesh.call(
-            Core::Shard(ShardId(shard)),
-            Box::new(ShardStart { dirs, image: image.clone(), may_lack_oldest_markers }),
-        )
+        mesh.call(Core::Shard(ShardId(shard)), Box::new(ShardStart { dirs, image: image.clone() }))
     });
     match join_all(begins).await.into_iter().all(|reply| reply.is_ok()) {
         true => Ok(()),

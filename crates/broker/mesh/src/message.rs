@@ -372,8 +372,6 @@ pub struct ShardStart {
     pub dirs: Vec<DirectoryStart>,
     /// The metadata at the start. The first publication says which partitions to open.
     pub image: SharedImage,
-    /// See [`metadata::image::Image::may_lack_oldest_markers`].
-    pub may_lack_oldest_markers: bool,
 }
 
 /// An executor of this process.

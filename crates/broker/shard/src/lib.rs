@@ -129,7 +129,7 @@ impl Shard {
         let cx = Rc::new(Context::new(host, BrokerId(start.dirs[0].identity.node_id), start.image));
         let dirs = Rc::new(LogDirs::attach(&cx, &disk, start.dirs).await);
         let replicas = Rc::new(Replicas::new(cx.clone()));
-        let logs = Rc::new(Logs::new(cx.clone(), dirs.clone(), replicas.clone(), start.may_lack_oldest_markers));
+        let logs = Rc::new(Logs::new(cx.clone(), dirs.clone(), replicas.clone()));
         let reads = Reads::new(cx.clone(), replicas.clone());
         let coordinators = Rc::new(GroupCoordinators::new(cx.clone(), replicas.clone(), Default::default()));
         let calls = Rc::new(Calls::new(cx.clone(), dialer.clone()));

@@ -31,22 +31,14 @@ pub(super) struct Logs {
     pub(super) dirs: Rc<LogDirs>,
     replicas: Rc<Replicas>,
     pub(super) full_disk_remedies: FullDiskRemedies,
-    /// Whether the segments before a log's first one count as deleted, and never as missing.
-    trusts_first_segments: bool,
     /// The time after which a stopping shard begins no write-back or other work that only shortens the next start.
     optional_work_deadline: Cell<Option<Monotonic>>,
 }
 
 impl Logs {
-    pub(super) fn new(
-        cx: Rc<Context>,
-        dirs: Rc<LogDirs>,
-        replicas: Rc<Replicas>,
-        may_lack_oldest_markers: bool,
-    ) -> Logs {
-        let trusts_first_segments = may_lack_oldest_markers || cx.config.injected.trust_first_segment.is_on();
+    pub(super) fn new(cx: Rc<Context>, dirs: Rc<LogDirs>, replicas: Rc<Replicas>) -> Logs {
         let full_disk_remedies = FullDiskRemedies::new(cx.clone(), replicas.clone());
-        Logs { cx, dirs, replicas, full_disk_remedies, trusts_first_segments, optional_work_deadline: Cell::new(None) }
+        Logs { cx, dirs, replicas, full_disk_remedies, optional_work_deadline: Cell::new(None) }
     }
 
     /// The directory of a replica, open or not. Returns an error if the directory has failed or is gone.

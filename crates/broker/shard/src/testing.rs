@@ -65,13 +65,7 @@ pub async fn start_shard(host: Host, disk: Disk, net: Net, image: Arc<Image>) ->
         checkpoints: (loaded.generation, loaded.checkpoints.into_iter().collect()),
         epochs: (replayed.generation, replayed.changes.into_iter().collect()),
     };
-    Shard::start(
-        host,
-        disk,
-        cluster::peer::Dialer::plain(net),
-        ShardStart { dirs: vec![start], image, may_lack_oldest_markers: false },
-    )
-    .await
+    Shard::start(host, disk, cluster::peer::Dialer::plain(net), ShardStart { dirs: vec![start], image }).await
 }
 
 /// Spawns a future on an executor, and runs the simulation until the future completes.

@@ -24,7 +24,7 @@ mod librdkafka;
 mod mechanism;
 mod partitioner;
 pub mod profiles;
-mod properties;
+pub mod properties;
 mod reason;
 pub mod requests;
 mod retry;

@@ -1,41 +1,69 @@
-//! Reads a client's properties file, in whatever encoding an editor has saved it.
+//! Reads Java's properties files.
 //!
-//! Kafka's tools read Java's format, with escapes and continued lines. librdkafka's tools take each line as it is, so
-//! a backslash in the value of a name that only they know is an ordinary character.
+//! librdkafka's tools take each line as it is, so a backslash in the value of a name that only they know is an ordinary
+//! character.
 //!
 //! *Invariants*: no error quotes the file, because any line may hold a password.
 
-use crate::encoding::{decode_properties, trim_property, without_invisible};
+use java_properties::{LineContent, PropertiesIter};
 
-/// The names, or their beginnings, that only librdkafka has.
-const LITERAL: [&str; 6] =
-    ["sasl.username", "sasl.password", "ssl.ca.location", "ssl.certificate.location", "ssl.key.location", "enable."];
+use crate::encoding::decode;
+
+/// How the lines without escapes begin: comments, and the names that only librdkafka has.
+const LITERAL: [&str; 8] = [
+    "#",
+    "!",
+    "sasl.username",
+    "sasl.password",
+    "ssl.ca.location",
+    "ssl.certificate.location",
+    "ssl.key.location",
+    "enable.",
+];
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Property {
+    /// Counted from 1.
+    pub line: usize,
+    pub name: String,
+    /// Without the blanks around it, as Kafka reads it.
+    pub value: String,
+}
+
+/// In the order of the file.
+pub fn read(bytes: &[u8]) -> Result<Vec<Property>, String> {
+    let escaped = |line: &str| if is_literal(line) { line.replace('\\', r"\\") } else { line.to_owned() };
+    let text = decode(bytes)?;
+    let is_cut = |line: &str| !is_literal(line) && line.trim_end().ends_with('\\') && !line.ends_with('\\');
+    if let Some(index) = text.lines().position(is_cut) {
+        return Err(format!(
+            "line {}: blanks follow its backslash, so the value does not go on; remove them",
+            index + 1
+        ));
+    }
+    // The empty line ends a last one with a backslash, which the parser would drop.
+    let text = String::from_iter(text.split_inclusive(['\r', '\n']).map(escaped)) + "\n\n";
+    let mut properties = Vec::new();
+    for parsed in PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8) {
+        let parsed = parsed.map_err(|error| {
+            let line = error.line_number().unwrap_or(1);
+            format!("line {line}: `\\u` begins no character; write a backslash as `\\\\`")
+        })?;
+        let line = parsed.line_number();
+        if let LineContent::KVPair(name, value) = parsed.consume_content() {
+            // Such a name would match no setting, although it looks like one.
+            if !name.is_ascii() {
+                return Err(format!("line {line}: the name has an invisible or foreign character; type it again"));
+            }
+            properties.push(Property { line, name, value: value.trim_ascii().to_owned() });
+        }
+    }
+    Ok(properties)
+}
 
 /// The names and values, in the order of the file.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
-    let text = decode_properties(bytes)?;
-    let mut lines = text.lines().map(str::trim_start).zip(1..);
-    let mut pairs = Vec::new();
-    while let Some((line, number)) = lines.next() {
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        }
-        let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
-        // Behind a literal value that ends with a backslash, the decoder has taken this name for a value.
-        let name = without_invisible(name).trim().to_owned();
-        let rest = rest.trim_ascii_start();
-        let mut value = rest.strip_prefix(['=', ':']).unwrap_or(rest).to_owned();
-        if !is_literal(&name) {
-            while value.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
-                value.pop();
-                value += lines.next().map_or("", |(line, _)| line);
-            }
-            value = unescape(&value).ok_or_else(|| format!("line {number} has a \\u without four hex digits"))?;
-        }
-        let value = trim_property(&name, &value).to_owned();
-        pairs.push((name, value));
-    }
-    Ok(pairs)
+    Ok(read(bytes)?.into_iter().map(|property| (property.name, property.value)).collect())
 }
 
 /// A line that [`parse`] reads as this pair.
@@ -44,31 +72,8 @@ pub(crate) fn line(name: &str, value: &str) -> String {
     format!("{name}={}\n", if is_literal(name) { value } else { &escaped })
 }
 
-fn is_literal(name: &str) -> bool {
-    LITERAL.iter().any(|literal| name.starts_with(literal))
-}
-
-fn unescape(text: &str) -> Option<String> {
-    // In UTF-16, because a character beyond 16 bits is escaped as two halves.
-    let (mut units, mut characters) = (Vec::new(), text.chars());
-    while let Some(character) = characters.next() {
-        let character = match if character == '\\' { characters.next() } else { None } {
-            None => character,
-            Some('n') => '\n',
-            Some('r') => '\r',
-            Some('t') => '\t',
-            Some('f') => '\x0c',
-            Some('u') => {
-                let (digits, rest) = characters.as_str().split_at_checked(4)?;
-                units.push(u16::from_str_radix(digits, 16).ok()?);
-                characters = rest.chars();
-                continue;
-            }
-            Some(other) => other,
-        };
-        units.extend_from_slice(character.encode_utf16(&mut [0; 2]));
-    }
-    Some(String::from_utf16_lossy(&units))
+fn is_literal(line: &str) -> bool {
+    LITERAL.iter().any(|literal| line.trim_ascii_start().starts_with(literal))
 }
 
 #[cfg(test)]
@@ -81,37 +86,35 @@ mod tests {
 
     #[test]
     fn separators_comments_and_continued_lines_are_javas() {
-        let text = "# a \\\n! b\n\n a = 1 \r\nb:2\rc 3\nd=x \\\r\n   y\\\\\ne\nf=\\u00e4\\=\\ud83d\\ude00\ng=z\\";
+        let text = "# C:\\users \\\n! b\n\n a = 1 \r\nb:2\rc 3\nd=x \\\r\n   y\\\\\ne\nf=\\u00e4\\=😀\ng=z\\";
         assert_eq!(values(text.as_bytes()), ["a|1", "b|2", "c|3", "d|x y\\", "e|", "f|ä=😀", "g|z"]);
-        assert_eq!(parse(b"\na=C:\\users").unwrap_err(), "line 2 has a \\u without four hex digits");
+        assert!(parse(b"\na=C:\\users").unwrap_err().starts_with("line 2: `\\u` begins no character"));
+        assert!(parse(b"a=1,\\ \r\n 2").unwrap_err().starts_with("line 1: blanks follow its backslash"));
     }
 
     #[test]
     fn librdkafkas_values_have_no_escapes() {
         assert_eq!(values(b"sasl.password=a\\u#=\\\nb=1"), ["sasl.password|a\\u#=\\", "b|1"]);
-        assert_eq!(values("sasl.password=a\\\nb\u{a0}=1".as_bytes()), ["sasl.password|a\\", "b|1"]);
     }
 
     #[test]
-    fn every_encoding_of_an_editor_is_read() {
+    fn a_marked_encoding_is_read_and_any_other_is_named() {
         let utf16 = |bytes: fn(u16) -> [u8; 2]| "\u{feff}a=ä".encode_utf16().flat_map(bytes).collect::<Vec<_>>();
-        for bytes in [&utf16(u16::to_le_bytes)[..], &utf16(u16::to_be_bytes), "\u{feff}a=ä".as_bytes(), b"a=\xe4"] {
+        for bytes in [&utf16(u16::to_le_bytes)[..], &utf16(u16::to_be_bytes), "\u{feff}a=ä".as_bytes()] {
             assert_eq!(values(bytes), ["a|ä"]);
+        }
+        for bytes in [&b"a=\xe4"[..], b"a\0=\0"] {
+            assert!(parse(bytes).unwrap_err().contains("UTF-8"));
         }
     }
 
     #[test]
-    fn text_pasted_from_a_web_page_is_read_as_it_looks() {
-        let text = "\u{200b}# a \\\n\u{200b} b\u{a0}=\u{a0}1\u{200b}\n\u{feff}c\u{200b}=2\nd\u{a0}x:3";
-        assert_eq!(values(text.as_bytes()), ["b|1", "c|2", "d|x:3"]);
-    }
-
-    #[test]
-    fn a_password_keeps_its_invisible_characters() {
+    fn an_invisible_character_is_refused_in_a_name_and_kept_in_a_password() {
+        for line in ["\u{200b}b=1", "b\u{a0}= 1"] {
+            assert!(parse(format!("a=1\n{line}").as_bytes()).unwrap_err().starts_with("line 2: the name has"));
+        }
         let password = "\u{a0}1\u{a0}2\u{200b}";
         assert_eq!(values(format!("sasl.password= {password} ").as_bytes()), [format!("sasl.password|{password}")]);
         assert_eq!(values("a.password=1\\\n 2\u{a0}3".as_bytes()), ["a.password|12\u{a0}3"]);
-        let jaas = format!("M required password=\"{password}\";");
-        assert_eq!(values(format!("a={jaas}\u{200b}").as_bytes()), [format!("a|{jaas}")]);
     }
 }

@@ -10,10 +10,7 @@ use kafka_client::encoding::decode;
 
 use crate::Result;
 
-const HEADER: [&str; 3] = ["topic", "partition", "offset"];
-/// The characters that may separate cells. None is allowed in a topic name. All cells of a row must be separated by the
-/// same character, so that the comma in `t;1,200` is not taken for a separator.
-const SEPARATORS: [char; 4] = [';', '|', '\t', ','];
+const HEADER: &str = "topic,partition,offset";
 
 pub(super) fn read(path: &Path) -> Result<Each<i64>> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string());
@@ -24,12 +21,13 @@ pub(super) fn read(path: &Path) -> Result<Each<i64>> {
 fn parse(text: &str) -> Result<Each<i64>, String> {
     let mut offsets = Each::new();
     for (line, number) in text.replace("\r\n", "\n").split(['\r', '\n']).zip(1..) {
-        if is_skipped_line(line) {
+        let cells = split_cells(line);
+        if is_skipped(&cells) {
             continue;
         }
-        let row = SEPARATORS.iter().find_map(|separator| parse_row(&split_cells(line, &[*separator])));
-        let (partition, offset) =
-            row.ok_or_else(|| format!("line {number} is not TOPIC,PARTITION,OFFSET with plain whole numbers"))?;
+        let (partition, offset) = parse_row(&cells).ok_or_else(|| {
+            format!("line {number} is not TOPIC,PARTITION,OFFSET with commas and plain whole numbers")
+        })?;
         if offsets.insert(partition, offset).is_some() {
             return Err(format!("line {number} repeats a partition"));
         }
@@ -37,18 +35,16 @@ fn parse(text: &str) -> Result<Each<i64>, String> {
     Ok(offsets)
 }
 
-fn is_skipped_line(line: &str) -> bool {
-    let line = line.to_ascii_lowercase();
-    let cells = split_cells(&line, &SEPARATORS);
-    cells.first().is_none_or(|first| first.starts_with('#')) || cells == HEADER || cells == ["sep="]
+fn is_skipped(cells: &[&str]) -> bool {
+    cells.first().is_none_or(|first| first.starts_with('#')) || cells.join(",").eq_ignore_ascii_case(HEADER)
 }
 
 /// Splits a line into cells, without the empty cells at both ends. Quotes are removed, because Kafka's `--export` puts
 /// long names in quotes.
-fn split_cells<'a>(line: &'a str, separators: &[char]) -> Vec<&'a str> {
+fn split_cells(line: &str) -> Vec<&str> {
     let is_padding = |it: char| it.is_whitespace() || it == '"';
-    let filled = line.trim_matches(|it| is_padding(it) || separators.contains(&it));
-    filled.split_terminator(separators).map(|cell| cell.trim_matches(is_padding)).collect()
+    let filled = line.trim_matches(|it| is_padding(it) || it == ',');
+    filled.split_terminator(',').map(|cell| cell.trim_matches(is_padding)).collect()
 }
 
 fn parse_row(cells: &[&str]) -> Option<(Partition, i64)> {
@@ -65,8 +61,8 @@ mod tests {
         let expected = Each::from([(Partition::new("T", 0), 5), (Partition::new("T", 1), 1200)]);
         for text in [
             "T,0,5\n\"T\",\t1, 1200\n,,\n",
-            "sep=;\r\nTopic;Partition;Offset\r\nT;0;5;\r\nT;1;1200;\r\n;;;",
-            "# saved today\rT\t0\t5\rT\t1\t1200",
+            "Topic,Partition,Offset\r\nT,0,5,\r\nT,1,1200,\r\n,,,",
+            "# saved today\rT,0,5\rT,1,1200",
         ] {
             assert_eq!(parse(text).as_ref(), Ok(&expected), "{text}");
         }
@@ -74,8 +70,7 @@ mod tests {
 
     #[test]
     fn a_doubtful_row_is_refused() {
-        for line in ["t;1;1,200", "t;1,200", "t,1,1.200", "t,1,", "t,,1,2", "t,1,-1", "topic,offset,partition", "t,0,6"]
-        {
+        for line in ["t;1;200", "t;1,200", "t,1,1.200", "t,1,", "t,,1,2", "t,1,-1", "topic,offset,partition", "t,0,6"] {
             assert!(parse(&format!("t,0,5\r\n{line}")).unwrap_err().starts_with("line 2"), "{line}");
         }
     }

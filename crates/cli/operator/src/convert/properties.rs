@@ -1,12 +1,11 @@
-//! Reads a Java properties file, in whatever encoding an editor has saved it.
+//! The properties of a broker's file, while the conversion takes them one by one.
 //!
 //! *Invariants*: as in Kafka, the last of several lines with one name counts, and blanks around a value do not. No
 //! error quotes the file, because any line may hold a password.
 
 use std::collections::BTreeMap;
 
-use java_properties::{LineContent, PropertiesIter};
-use kafka_client::encoding::{decode_properties, is_blank, is_continued, trim_property, without_invisible};
+use kafka_client::properties;
 
 use super::draft::Draft;
 
@@ -18,10 +17,7 @@ pub(super) struct Property {
     pub name: String,
     /// Counted from 1.
     pub line: usize,
-    /// The value as it looks, without invisible characters.
     text: String,
-    /// The value as Kafka reads it.
-    exact_text: String,
 }
 
 impl Property {
@@ -34,6 +30,8 @@ impl Property {
             "has a comment after its value, which Kafka reads as part of the value"
         } else if self.text.starts_with(['"', '\'']) {
             "is in quotes, which Kafka reads as part of the value"
+        } else if has(&["\u{a0}", "\u{200b}", "\u{feff}"]) {
+            "has an invisible character, which Kafka reads as part of the value"
         } else if has(&["="]) || self.text.contains(char::is_control) {
             // Only free text has these, and the next line may be a password.
             "has a stray backslash or `=`, so its value may include the next line"
@@ -47,7 +45,7 @@ impl Property {
     pub(super) fn free_text(&self) -> Result<&str, String> {
         match PLACEHOLDERS.iter().any(|mark| self.text.contains(mark)) {
             true => Err(format!("{} {UNRESOLVED}", self.origin())),
-            false => Ok(&self.exact_text),
+            false => Ok(&self.text),
         }
     }
 
@@ -73,26 +71,9 @@ pub(super) struct Properties(BTreeMap<String, Property>);
 
 impl Properties {
     pub(super) fn read(bytes: &[u8], draft: &mut Draft) -> Result<Properties, String> {
-        let text = decode_properties(bytes).map_err(|why| format!("{why}; name a broker's server.properties"))?;
-        let lines: Vec<&str> = text.lines().collect();
-        // The parser reads UTF-8 only after a byte order mark, and loses a last line that ends with a backslash.
-        let input = format!("\u{feff}{}\n\n", mend_continuations(&lines).join("\n"));
         let mut properties = BTreeMap::new();
-        for parsed in PropertiesIter::new(input.as_bytes()) {
-            let (line, content) = match parsed {
-                Ok(parsed) => (parsed.line_number(), parsed.consume_content()),
-                Err(error) => match error.line_number().unwrap_or(1) {
-                    // Unlike Java, the parser also looks for escapes in comments.
-                    line if lines.get(line - 1).is_some_and(|it| it.trim_start().starts_with(['#', '!'])) => continue,
-                    line => return Err(format!("line {line}: `\\u` begins no character; write a backslash as `\\\\`")),
-                },
-            };
-            let LineContent::KVPair(name, text) = content else { continue };
-            // The decoder cannot always tell a name from a continued value.
-            let name = without_invisible(&name).trim().to_owned();
-            let exact_text = trim_property(&name, &text).to_owned();
-            let text = without_invisible(&text).trim().to_owned();
-            let property = Property { name: name.clone(), line, text, exact_text };
+        for properties::Property { line, name, value } in properties::read(bytes)? {
+            let property = Property { name: name.clone(), line, text: value };
             if let Some(earlier) = properties.insert(name, property) {
                 draft.discard(&earlier, "a later line sets it again");
             }
@@ -136,32 +117,4 @@ impl Properties {
 /// Splits a list of Kafka's.
 pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
-}
-
-/// Removes blanks after a backslash if the next line is indented: they would cut a list short.
-fn mend_continuations<'a>(lines: &[&'a str]) -> Vec<&'a str> {
-    let is_indented = |index: usize| lines.get(index).is_some_and(|line| line.starts_with([' ', '\t']));
-    let mend = |(index, &line): (usize, &&'a str)| {
-        if is_continued(line) && is_indented(index + 1) { line.trim_end_matches(is_blank) } else { line }
-    };
-    lines.iter().enumerate().map(mend).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn invisible_characters_are_removed_everywhere_but_in_a_password() {
-        for (text, expected) in [
-            ("a.password=x\u{a0}\n b=1", ["a.password|x\u{a0}", "b|1"]),
-            ("a.password \u{a0}x\nb\u{a0}1", ["a.password|\u{a0}x", "b|1"]),
-            ("a.password=x\\\\\nb\u{a0}=\u{a0}1", ["a.password|x\\", "b|1"]),
-            ("a=1,\\\u{200b}\n 2\nb\u{200b}=1", ["a|1,2", "b|1"]),
-            ("a=1\nb.\\\n c\u{200b}=2", ["a|1", "b.c|2"]),
-        ] {
-            let properties = Properties::read(text.as_bytes(), &mut Draft::default()).unwrap();
-            assert_eq!(Vec::from_iter(properties.iter().map(|it| format!("{}|{}", it.name, it.exact_text))), expected);
-        }
-    }
 }

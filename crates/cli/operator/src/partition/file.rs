@@ -95,7 +95,7 @@ mod tests {
             format!("\u{feff}{FORM}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect(),
             format!("Current partition replica assignment\n{current}\n\n{PROPOSAL}\n{FORM}\n").into_bytes(),
             format!("Current partition replica assignment\n\n{FORM}\n\nSave this for a rollback").into_bytes(),
-            FORM.replace('"', "”").replace(' ', "\u{a0}").into_bytes(),
+            FORM.replace('"', "”").into_bytes(),
         ] {
             assert_eq!(parse(&saved).unwrap()[0].replicas, [1, 2, 3]);
         }

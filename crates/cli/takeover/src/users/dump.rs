@@ -1,4 +1,4 @@
-//! Reads the output of `kafka-dump-log.sh --cluster-metadata-decoder`, in UTF-8 or UTF-16.
+//! Reads the output of `kafka-dump-log.sh --cluster-metadata-decoder`, in UTF-8, or in UTF-16 with a byte order mark.
 //!
 //! ```text
 //! Dumping PATH
@@ -9,11 +9,12 @@
 //! skipped. The text has no checksum. But a user's record must have its stated size, which shows whether a locale or a
 //! shell has replaced letters of the name.
 
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead, BufReader, Read};
 
 use auth::credential::Credential;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use serde_json::Value;
 
 use super::binary::{unknown_version, value_bytes};
@@ -25,50 +26,22 @@ const UNKNOWN: &str = "this is no snapshot or segment of Kafka's metadata, and n
 const INCOMPLETE: &str = "records are missing; give the whole output of `kafka-dump-log.sh --cluster-metadata-decoder`, \
                           unfiltered and without --skip-record-metadata";
 
-pub(super) fn read(mut file: impl BufRead) -> Result<Vec<Part>, Error> {
-    let encoding = Encoding::of(file.fill_buf()?);
+pub(super) fn read(file: impl Read) -> Result<Vec<Part>, Error> {
+    let mut file = BufReader::new(DecodeReaderBytesBuilder::new().strip_bom(true).build(file));
     let (mut dump, mut number) = (Dump::default(), 0_u64);
-    while let Some(line) = encoding.read_line(&mut file)? {
+    while let Some(line) = read_line(&mut file)? {
         number += 1;
-        let line = line.trim_start_matches('\u{feff}').trim();
-        dump.on_line(line).map_err(|why| format!("line {number}: {why}"))?;
+        dump.on_line(line.trim()).map_err(|why| format!("line {number}: {why}"))?;
     }
     dump.finish_part().map_err(|why| format!("at its end: {why}"))?;
     if dump.parts.is_empty() { Err(UNKNOWN.to_owned().into()) } else { Ok(dump.parts) }
 }
 
-#[derive(Clone, Copy)]
-enum Encoding {
-    Utf8,
-    Utf16(fn([u8; 2]) -> u16),
-}
-
-impl Encoding {
-    fn of(head: &[u8]) -> Encoding {
-        match head {
-            [0xff, 0xfe, ..] | [_, 0, ..] => Encoding::Utf16(u16::from_le_bytes),
-            [0xfe, 0xff, ..] | [0, ..] => Encoding::Utf16(u16::from_be_bytes),
-            _ => Encoding::Utf8,
-        }
-    }
-
-    /// Reads a line. One that is longer than any batch could produce is returned in pieces.
-    fn read_line(self, file: &mut impl BufRead) -> io::Result<Option<String>> {
-        let (mut file, mut bytes) = (file.take(BATCH_BYTES_MAX as u64), Vec::new());
-        let line = match self {
-            Encoding::Utf8 => {
-                file.read_until(b'\n', &mut bytes)?;
-                String::from_utf8_lossy(&bytes).into_owned()
-            }
-            Encoding::Utf16(unit) => {
-                while file.by_ref().take(2).read_to_end(&mut bytes)? == 2
-                    && bytes.last_chunk().is_some_and(|last| unit(*last) != u16::from(b'\n'))
-                {}
-                String::from_utf16_lossy(&Vec::from_iter(bytes.as_chunks().0.iter().copied().map(unit)))
-            }
-        };
-        Ok((!bytes.is_empty()).then_some(line))
-    }
+/// A line that is longer than any batch could produce is returned in pieces.
+fn read_line(file: &mut impl BufRead) -> io::Result<Option<String>> {
+    let mut bytes = Vec::new();
+    file.take(BATCH_BYTES_MAX as u64).read_until(b'\n', &mut bytes)?;
+    Ok((!bytes.is_empty()).then(|| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 #[derive(Default)]

@@ -131,7 +131,6 @@ fn a_dump_gives_the_same_users_however_it_was_saved() {
         format!("SLF4J: no logger\n\n{DUMP}Dumping 00000000000000000000.index\noffset: 3 position: 9").into(),
         utf16(&windows, u16::to_le_bytes),
         utf16(&windows, u16::to_be_bytes),
-        utf16(DUMP, u16::to_le_bytes),
         windows.into(),
     ] {
         assert_eq!(users(&[("dump", &bytes)]).unwrap(), users(&[SNAPSHOT, LOG]).unwrap());
