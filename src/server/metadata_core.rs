@@ -145,8 +145,6 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
         return Err(node.failed().await.to_string());
     }
     node.until_raised().await?;
-    // The registration erases the sign of that.
-    let may_lack_oldest_markers = node.image().may_lack_oldest_markers(me.broker);
     let interval = Duration::from_millis(setup.config.broker.broker_heartbeat_interval_ms);
     // Other members may have shown only by now that the directory is a copy.
     let me = BrokerRegistration { is_copy: node.status().is_copy, ..me };
@@ -156,7 +154,7 @@ async fn start(world: &World, setup: &Setup, mesh: &Mesh, control: &OnceCell<Ser
     if peer_listener.is_some() {
         clocks::begin_comparing(&world.rt, setup, &node, &forwarding).await;
     }
-    let image = shards::begin(world, setup, mesh, &directories, &node, &session, may_lack_oldest_markers).await?;
+    let image = shards::begin(world, setup, mesh, &directories, &node, &session).await?;
     let map = ShardMap::local(&image, BrokerId(identity.node_id), setup.shards);
     replica_logs::serve(&forwarding, mesh.clone(), node.clone(), directories.clone(), map);
     directories.clone().serve_sizes(&forwarding, mesh.clone());

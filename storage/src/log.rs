@@ -96,6 +96,7 @@ pub use flush::{FlushPlan, LogOutcome};
 pub use flush_state::JournalledEnd;
 pub use journalled::Unwritten;
 pub use maintenance::{MaintenanceDone, MaintenanceError, MaintenancePlan};
+pub use oldest::mark_first_segments;
 pub use open::{KnownPoints, OPENING_BYTES, OpenError, Opened, RecoveryReport};
 pub use outline::{ClosedSegment, Outline};
 pub use read::{Pause, ReadDone, ReadError, ReadPlan};

@@ -14,6 +14,7 @@ use cluster::archive::Archive;
 use cluster::node::{Node, NodeOptions};
 use cluster::peer::Local;
 use cluster::quorum::{Admission, Bootstrap, Control, Discovery, InitialConfig, Peers, Place, Transport};
+use cluster::raft_log::recovery::Survivor;
 use cluster::raft_log::{self, OpenError, open, origin};
 use config::cluster::ClusterConfig;
 use metadata::controller::{Applicant, BrokerRegistration};
@@ -80,6 +81,9 @@ pub(super) async fn form(
             initial
         }
     };
+    if has_state {
+        prepare_old_logs(data_dir, &dir, &raft_identity(&initial, me)).await?;
+    }
     let node = open_node(world, setup, &dir, &initial, (me, holds_upgrade), &peers(&local)).await?;
     if cluster.is_none() && !node.is_alone() {
         return Err(format!(
@@ -177,6 +181,17 @@ async fn find_place(
 
 fn raft_identity(initial: &InitialConfig, me: &BrokerRegistration) -> raft_log::Identity {
     raft_log::Identity { cluster_id: initial.cluster_id.clone(), node_id: me.broker, directory_id: me.directory_id }
+}
+
+/// This precedes the node, whose start and raise erase the signs of an old release. So a crash only repeats it.
+async fn prepare_old_logs(data_dir: &DataDir, dir: &Path, identity: &raft_log::Identity) -> Result<(), String> {
+    let disk = data_dir.disk();
+    if !origin::has_marker(disk, dir).await.map_err(text)?
+        && Survivor::read(disk, dir, identity).await.is_ok_and(|it| it.image.may_lack_oldest_markers())
+    {
+        storage::log::mark_first_segments(disk, &data_dir.path().join("partitions")).await.map_err(text)?;
+    }
+    Ok(())
 }
 
 async fn open_node(

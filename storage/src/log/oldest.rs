@@ -12,7 +12,7 @@ use super::KnownPoints;
 use super::file::segment_name;
 use super::maintenance::StepError;
 use super::open::Found;
-use crate::disk::{Disk, DiskErrorReason, OpenMode};
+use crate::disk::{Disk, DiskError, DiskErrorReason, OpenMode};
 
 pub(super) const MARKER_EXTENSION: &str = "oldest";
 
@@ -39,6 +39,28 @@ pub(super) async fn create_marker(
         })?;
     }
     disk.sync_dir(dir).await.map_err(StepError::Flush)
+}
+
+/// Makes the first segment of each log in `partitions` count as its oldest. Releases below level 6 left no markers.
+///
+/// # Errors
+/// A disk operation failed.
+pub async fn mark_first_segments(disk: &Disk, partitions: &Path) -> Result<(), DiskError> {
+    if !disk.exists(partitions).await? {
+        return Ok(());
+    }
+    for entry in disk.list(partitions).await?.into_iter().filter(|entry| entry.is_dir) {
+        let dir = partitions.join(entry.name);
+        let found = Found::new(&disk.list(&dir).await?);
+        let Some(&(base_offset, _)) = found.segments.first().filter(|(base_offset, _)| *base_offset > 0) else {
+            continue;
+        };
+        if !found.oldest_markers.contains(&base_offset) {
+            disk.open(&dir.join(segment_name(base_offset, MARKER_EXTENSION)), OpenMode::CreateNew).await?;
+        }
+        disk.sync_dir(&dir).await?;
+    }
+    Ok(())
 }
 
 impl Found {

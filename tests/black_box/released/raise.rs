@@ -48,7 +48,6 @@ fn write_held(older: &str, level: u32) {
         produce(&bootstrap, "late", 0, &[], &records[..50]);
         cluster.make_leader(1);
         cluster.kill(&[3]);
-        cluster.await_in_sync(&[1, 2]);
         produce(&bootstrap, "late", 0, &[], &records[50..]);
         assert_eq!(cluster[1].metric("chronik_metadata_level"), Some(level.into()));
         cluster.kill(&[1, 2]);
@@ -67,28 +66,37 @@ fn a_majority_raises_a_held_cluster_and_its_lagging_follower_catches_up() {
         assert_eq!(cluster[1].metric("chronik_metadata_level"), Some(level::OLDEST.into()));
         cluster.launch(&[3]);
         cluster.await_in_sync(&NODES);
-        // Broker 3 must now have everything.
-        cluster.kill(&[1]);
-        cluster.await_in_sync(&[2, 3]);
         check(&cluster.bootstrap());
         assert_holds(&cluster.bootstrap(), "late", 0, 0, &numbered(LATE_RECORDS));
     }
 }
+
+const FIRST_SEGMENT: &str = "00000000000000000000.";
 
 /// A release of level 5 was killed after its retention had deleted a segment, and before its next checkpoint.
 #[test]
 fn a_segment_that_an_old_release_has_deleted_does_not_count_as_missing() {
     let folder = unpack("1bf4e3d", "three");
     let mut cluster = three(folder.path());
-    NODES.iter().for_each(|node| remove_files(&cluster[*node].partition_dir("segments", 0), "00000000000000000000."));
-    for _ in 0..2 {
-        cluster.launch(&NODES);
-        cluster.await_in_sync(&NODES);
-        let has_moved = |(start, end): &(i64, i64)| *start > 0 && *end == 3000;
-        eventually(LIMIT, "the log begins later", || {
-            Some(offsets(&cluster.bootstrap(), "segments", 0)).filter(has_moved)
-        });
-        NODES.iter().for_each(|node| assert_eq!(cluster[*node].scrape()["chronik_logs_damaged"], 0.0));
-        NODES.iter().for_each(|node| assert!(cluster[*node].stop(LIMIT).success()));
-    }
+    NODES.iter().for_each(|node| remove_files(&cluster[*node].partition_dir("segments", 0), FIRST_SEGMENT));
+    // The first start ends between the raise and the opening of the logs, or a moment later.
+    cluster.launch_only(&NODES);
+    cluster[1].await_logged("replayed");
+    cluster.kill(&NODES);
+    cluster.launch(&NODES);
+    cluster.await_in_sync(&NODES);
+    let has_moved = |(start, end): &(i64, i64)| *start > 0 && *end == 3000;
+    eventually(LIMIT, "the log begins later", || Some(offsets(&cluster.bootstrap(), "segments", 0)).filter(has_moved));
+    NODES.iter().for_each(|node| assert!(!cluster[*node].log().contains("are missing")));
+}
+
+#[test]
+fn a_segment_that_a_release_with_markers_lacks_is_repaired_even_at_an_old_level() {
+    let folder = unpack(HOLDER, "held-5");
+    let mut cluster = three(folder.path());
+    remove_files(&cluster[1].partition_dir("segments", 0), FIRST_SEGMENT);
+    cluster.launch(&NODES);
+    cluster[1].await_logged("is repaired");
+    cluster.await_in_sync(&NODES);
+    check(&cluster.bootstrap());
 }

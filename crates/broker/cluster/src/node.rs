@@ -286,8 +286,8 @@ impl Node {
             let broker = machine.raise_blocked_by()?.0;
             Some(Err(format!(
                 "broker {broker} runs an earlier release at the metadata level {level}, and this release needs level {}. \
-                 Run `chronik broker finish-upgrade`, which needs no downtime, and start this broker again; see \
-                 docs/reference/releases.md",
+                 Run `chronik broker finish-upgrade`, which needs no downtime, and start this broker again. If too \
+                 few brokers still run for that, stop those of the earlier release, and upgrade all; see docs/reference/releases.md",
                 model::level::OLDEST
             )))
         };

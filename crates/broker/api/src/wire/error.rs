@@ -267,7 +267,8 @@ impl KafkaCode for MembersError {
     fn code(&self) -> Code {
         let error = match self {
             MembersError::Later(_) | MembersError::IsController(_) => ResponseError::RequestTimedOut,
-            MembersError::Refused(_) | MembersError::Retired => ResponseError::InvalidRequest,
+            MembersError::Level(_) => ResponseError::UnsupportedVersion,
+            MembersError::Refused(_) => ResponseError::InvalidRequest,
             MembersError::NoMember(_) => ResponseError::BrokerIdNotRegistered,
             MembersError::NoVoter(_) => ResponseError::VoterNotFound,
             MembersError::AlreadyVoter(_) => ResponseError::DuplicateVoter,

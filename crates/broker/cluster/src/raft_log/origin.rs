@@ -100,3 +100,11 @@ fn marker_path(dir: &Path, birth: u64) -> PathBuf {
 pub(crate) fn duplicate_path(dir: &Path) -> PathBuf {
     dir.join("duplicate")
 }
+
+/// Whether a release that keeps the marker has run with this directory.
+///
+/// # Errors
+/// The directory cannot be listed.
+pub async fn has_marker(disk: &Disk, dir: &Path) -> Result<bool, DiskError> {
+    Ok(disk.list(dir).await?.iter().any(|entry| entry.name.starts_with(ORIGINAL)))
+}

@@ -79,7 +79,7 @@ impl Logs {
     fn known_of(&self, dir: &LogDir, id: PartitionId, leader_epoch: LeaderEpoch) -> KnownPoints {
         let image = self.cx.image();
         let is_replicated = image.partition(id).is_some_and(|partition| partition.holders().len() > 1);
-        let has_donors = is_replicated && !self.trusts_first_segments;
+        let has_donors = is_replicated && !self.cx.config.injected.trust_first_segment.is_on();
         KnownPoints { has_donors, ..dir.recovery.known_of(id, leader_epoch) }
     }
 

@@ -55,9 +55,9 @@ pub enum MembersError {
     /// The controller hands its role over. The next one can grant the request.
     #[error("broker {} is the controller, and hands that role over first", .0.0)]
     IsController(BrokerId),
-    /// Keeps the numbers that the variants after it have on the wire.
-    #[error("unused")]
-    Retired,
+    /// Only from a controller of 0.12.0.
+    #[error("the metadata is at level {0}: run `chronik broker finish-upgrade`")]
+    Level(u32),
     #[error("{0}")]
     Refused(String),
     #[error("broker {} is not in this cluster, or has another directory id", .0.0)]

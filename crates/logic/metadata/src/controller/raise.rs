@@ -1,7 +1,7 @@
 //! Raises metadata from below [`level::OLDEST`], which is either that of an old release or that of a new cluster.
 //!
 //! *Which core*: metadata. Pure.
-//! *Invariants*: the controller decides nothing before these steps, so no broker registers or opens a log. Each step can
+//! *Invariants*: the controller takes no request before these steps, so no broker registers or opens a log. Each step can
 //! be repeated, and the level comes last. A majority of the voters is enough, and `hold-upgrade` does not apply.
 //! *Why* through raft, and not in each directory: killed brokers have different tails, so separate rewrites would disagree.
 //! *Not here*: the rise from [`level::OLDEST`] on (`upgrade`), the renaming of a user's topic that has an internal name,

@@ -3,8 +3,6 @@
 //! *Invariants*: an old raft entry replays exactly as it did, or brokers with different snapshots would disagree.
 //! *Not here*: how such metadata is raised (`controller::raise`).
 
-use model::BrokerId;
-
 use super::Image;
 
 /// The level of an image that names none: that of the first release, or of a new cluster before its first entry.
@@ -44,9 +42,8 @@ impl Image {
         self.created_level() >= 12
     }
 
-    /// Whether a broker's last run may have deleted segments without marking their successors as the oldest. Marks and
-    /// strides both came with level 6.
-    pub fn may_lack_oldest_markers(&self, broker: BrokerId) -> bool {
-        self.created_level() < 6 && self.brokers().get(&broker).is_some_and(|it| it.default_stride == 0)
+    /// Whether its brokers may have deleted segments without marking their successors as the oldest.
+    pub fn may_lack_oldest_markers(&self) -> bool {
+        self.level().max(self.created_level()) < 6 && !self.brokers().is_empty()
     }
 }

@@ -101,8 +101,12 @@ impl Machine {
         if self.proposed.version() < self.image.version() {
             self.proposed = Image::clone(&self.image);
         }
-        self.raise_old_metadata()?;
+        if self.voter_against_raise().is_some() {
+            return Err(SubmitError::Busy);
+        }
+        // The name comes first, or the raise would count as a part of the previous term.
         self.name_term();
+        self.raise_old_metadata()?;
         if let Some(term) = self.controller_term.filter(|term| *term != self.controller_state.term) {
             let predecessor = self.leader_heard.filter(|(broker, _)| *broker != self.me.node_id);
             self.controller_state =
