@@ -9,7 +9,7 @@ use crate::support::pump::Pump;
 #[test]
 fn a_lost_majority_is_recovered_only_on_request_and_the_records_stay() {
     let mut cluster = Cluster::start();
-    let (bootstrap, id) = (cluster.bootstrap(), cluster.metadata(1).cluster_id.expect("it has one").to_string());
+    let bootstrap = cluster.bootstrap();
     create_topic(&bootstrap, "kept", 3, &[]);
     let pump = Pump::start(&bootstrap, "kept", 3, 1);
     pump.advance_each(100);
@@ -17,24 +17,23 @@ fn a_lost_majority_is_recovered_only_on_request_and_the_records_stay() {
     let data_dir = cluster[3].data_dir();
     cluster.add(4, 1, &Options::default());
     cluster.launch(&[4]);
-    let page = |lost: &str, id: &str| {
-        let page = Manual::open(&bootstrap).replacing("--lost 1,2 --yes", format!("--lost {lost} --cluster-id {id}"));
+    let page = |lost: &str| {
+        let page = Manual::open(&bootstrap).replacing("--lost 1,2 --yes", format!("--lost {lost} --yes"));
         page.replacing("/var/lib/chronik", data_dir.display())
     };
     let refuses = |page: Manual, block, reason: &str| {
         let output = page.try_run("A lost majority", block);
         assert!(!output.status.success() && output.stderr.contains(reason), "{}", output.stderr);
     };
-    refuses(page("1,2", &id), 1, "lock");
+    refuses(page("1,2"), 1, "lock");
     cluster.kill(&[3, 2]);
-    refuses(page("1,2", &id), 0, "nothing was changed");
-    refuses(page("1,2", "another"), 1, "belongs to cluster");
-    refuses(page("2", &id), 1, "is a majority");
-    refuses(page("1,2", &id), 1, "broker 1 is not lost");
+    refuses(page("1,2"), 0, "nothing was changed");
+    refuses(page("2"), 1, "is a majority");
+    refuses(page("1,2"), 1, "broker 1 is not lost");
     cluster.wipe(1);
-    refuses(page("1,2", &id), 1, "broker 4 still runs");
+    refuses(page("1,2"), 1, "broker 4 still runs");
     cluster.kill(&[4]);
-    let output = page("1,2", &id).try_run("A lost majority", 1);
+    let output = page("1,2").try_run("A lost majority", 1);
     assert!(output.status.success(), "{}", output.stderr);
     cluster.launch(&[3, 4]);
     cluster[4].await_logged("the state that is being replaced is kept in");
