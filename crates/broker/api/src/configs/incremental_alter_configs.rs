@@ -29,7 +29,7 @@ pub(crate) async fn run(
     let (loggers, stored): (Vec<_>, Vec<_>) =
         request.resources.into_iter().partition(|resource| resource.resource_type == BROKER_LOGGER);
     let mut outcomes = alter_loggers(context, &loggers, request.validate_only);
-    let changes = stored.iter().map(|resource| alteration(resource)).collect();
+    let changes = stored.iter().map(alteration).collect();
     outcomes.extend(alter(&context.broker, changes, request.validate_only).await);
     let responses = loggers.into_iter().chain(stored).zip(outcomes).map(|(resource, (code, message))| {
         AlterConfigsResourceResponse::default()

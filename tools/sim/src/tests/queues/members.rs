@@ -3,8 +3,7 @@
 use auth::acl::{Operation, Pattern, Permission, ResourceType, WILDCARD};
 use kafka_client::requests::{self, text};
 use kafka_protocol::ResponseError::{
-    CoordinatorNotAvailable, GroupAuthorizationFailed, NonEmptyGroup, ShareSessionLimitReached,
-    TopicAuthorizationFailed,
+    GroupAuthorizationFailed, NonEmptyGroup, ShareSessionLimitReached, TopicAuthorizationFailed,
 };
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use net::stream::sim::SimNetOptions;
@@ -134,17 +133,14 @@ fn a_new_acl_applies_to_a_session_that_is_open() {
 }
 
 #[test]
-fn members_wait_for_the_metadata_level() {
+fn a_new_cluster_serves_members_before_its_last_broker_has_started() {
     let net = SimNetOptions { refused_one_in: 0, slow_one_in: 0, ..SimNetOptions::default() };
-    let mut cluster = Cluster::down(0, &[1, 1, 1], net, |broker| broker.settings.push(ONE_COORDINATOR));
-    // The level stays low until every voter has said what it supports.
+    let mut cluster = Cluster::down(0, &[1, 1, 1], net, |broker| {
+        broker.settings.extend([ONE_COORDINATOR, ("offsets.topic.replication.factor", "2")]);
+    });
     [1, 2].into_iter().for_each(|broker| cluster.start(broker));
     cluster.until_ready(&[1, 2]);
     cluster.create_topic(1, &[1, 2], &[]);
-    let worker = cluster.worker(1, 0);
-    assert_eq!(cluster.take(&worker, 1), Err(CoordinatorNotAvailable));
-    assert_eq!(cluster.heartbeat(1, 0).error_code, CoordinatorNotAvailable.code());
-    cluster.start(3);
     cluster.join(0);
 }
 
