@@ -144,7 +144,8 @@ fn after_a_failover_the_group_goes_on_where_the_other_sites_log_ends() {
     cluster.recover_metadata(3, &[1, 2]);
     cluster.start(3);
     cluster.until_ready(&[3]);
-    cluster.alter(ALL_BROKERS, &[("active.site", "west")]);
+    // The topic of offsets was synchronous in both sites, and has one replica left.
+    cluster.alter(ALL_BROKERS, &[("active.site", "west"), ("min.insync.replicas", "1")]);
     elect_uncleanly(&mut cluster, 3);
     cluster.until("the east is asynchronous", |it| it.partition(0).asynchronous.len() == 2);
     cluster.until("the west takes a record", |it| it.produce(3, 0, b"west", ALL).is_ok());
