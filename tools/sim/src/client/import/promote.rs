@@ -87,6 +87,10 @@ async fn decide(client: &Client, faults: ImportFaults, open_looks: &mut u32) -> 
         if copy.start != source.start {
             client.check(Checker::SameOffsets, partition, Err(anyhow!("{copy:?} may replace {source:?}")));
         }
+        // The copy shows a new start before that is durable.
+        if copy.start > 0 {
+            Link::open(client, partition).await?.trim(copy.start).await?;
+        }
         client.topic.history(partition).borrow_mut().deleted.on_told(client.leader_epoch(partition), copy.start);
         if !faults.promote_at_log_end {
             Copier::compare(client, partition, faults).await?;

@@ -13,7 +13,7 @@ use crate::Result;
 use crate::take_over::access::Access;
 use crate::take_over::readiness::{self, Look};
 use crate::take_over::topics::{self, Pair};
-use crate::take_over::{Both, Clusters};
+use crate::take_over::{Both, Clusters, requests};
 
 const POLL: Duration = Duration::from_millis(100);
 /// A partition's last batches are compared once its end has stood still for so long.
@@ -39,6 +39,7 @@ pub(super) fn until_ready(
     let (started, patience) = (Instant::now(), clusters.here.any.timeout() + quiet);
     let ((mut pairs, mut access), mut surveyed_at) = (survey(both, clusters, names)?, started);
     let (mut ends, mut has_explained) = (Each::<End>::new(), false);
+    let mut durable_starts = Each::new();
     loop {
         let (asked_at, look) = (Instant::now(), readiness::look(clusters, &pairs));
         let mut blockers = readiness::blockers(both, &pairs, &access, &look);
@@ -70,9 +71,13 @@ pub(super) fn until_ready(
         }
         let lines = readiness::lines(&blockers);
         match lines.first() {
-            None if unprobed.is_empty() => return Ok((pairs, look)),
-            // A comparison may take long, so the offsets are read once more.
-            None => {}
+            None => {
+                let has_trimmed = make_starts_durable(clusters, &pairs, &look, &mut durable_starts)?;
+                // A comparison or a trim may take long, so the offsets are then read once more.
+                if unprobed.is_empty() && !has_trimmed {
+                    return Ok((pairs, look));
+                }
+            }
             Some(_) if is_last => return Err(refusal(&look, &growing, lines)),
             Some(first) => {
                 if started.elapsed() > quiet + SURVEY_INTERVAL && !std::mem::replace(&mut has_explained, true) {
@@ -85,6 +90,22 @@ pub(super) fn until_ready(
             ((pairs, access), surveyed_at) = (survey(both, clusters, names)?, Instant::now());
         }
     }
+}
+
+/// A copy shows a new log start before that is durable. After the promotion, no copier would repeat a trim that a crash
+/// has undone. Returns whether any start was not known to be durable.
+fn make_starts_durable(clusters: &mut Clusters, pairs: &[Pair], look: &Look, durable: &mut Each<i64>) -> Result<bool> {
+    let starts = look.facts.iter().filter_map(|(partition, facts)| Some((partition.clone(), facts.copy?.start)));
+    let new =
+        Each::from_iter(starts.filter(|(partition, start)| *start > durable.get(partition).copied().unwrap_or(0)));
+    if new.is_empty() {
+        return Ok(false);
+    }
+    let ids = pairs.iter().filter_map(|pair| Some((pair.name.clone(), pair.importing()?.1.id))).collect();
+    let trim = requests::trim(&new, &ids, clusters.here.timeout_ms());
+    clusters.here.ask_leaders(&Vec::from_iter(new.keys().cloned()), trim)?;
+    durable.extend(new);
+    Ok(true)
 }
 
 fn survey(both: &Both, clusters: &mut Clusters, names: &[String]) -> Result<(Vec<Pair>, Access)> {
